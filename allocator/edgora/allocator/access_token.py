@@ -4,8 +4,6 @@ import os
 
 from edgora.wire.errors import Refused
 
-__all__ = ["TOKEN_VARIABLE", "read_token", "token_headers"]
-
 TOKEN_VARIABLE = "EDGORA_ALLOCATOR_TOKEN"  # noqa: S105 - its name
 _SHORTEST_TOKEN = 16
 

@@ -14,18 +14,6 @@ from edgora.allocator.formats.arrays import NotNegative, Seed
 from edgora.allocator.formats.files import write_json
 from edgora.allocator.solvers import Found
 
-__all__ = [
-    "Score",
-    "Solution",
-    "check_claim",
-    "check_claims",
-    "checked_bound",
-    "dump",
-    "finite_or_none",
-    "format_value",
-    "slack_lists",
-]
-
 PaperName = TypeVar("PaperName")
 
 

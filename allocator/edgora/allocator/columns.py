@@ -10,8 +10,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.instances import LongInstance
 from edgora.wire.market.transactions import LiveServer, RoundInstance
 
-__all__ = ["IdealInstance", "RoundColumns", "ServerColumns", "columns_of", "server_ids"]
-
 
 class ServerColumns(NamedTuple):
     """What a round needs of its servers. Arrays have the shape (n,1). Rounds share them, so nobody may write to them."""

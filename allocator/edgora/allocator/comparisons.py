@@ -24,8 +24,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Allocation, RoundInstance
 from edgora.wire.market.work import PPM, GrantsInstance, GrantsPayload
 
-__all__ = ["describe_answer", "describe_plan", "with_grants", "with_plan", "with_round"]
-
 _BASELINE_S = 0.1
 """A baseline's budget for a round. The next round waits for it."""
 _WEI_PER_GWEI = 10**9

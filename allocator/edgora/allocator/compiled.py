@@ -24,8 +24,6 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 from edgora.foundation.systems import lock_file
 
-__all__ = ["COMPILED", "compiled"]
-
 P = ParamSpec("P")
 T = TypeVar("T")
 

@@ -15,17 +15,6 @@ from edgora.allocator.formats.files import read_checked
 from edgora.allocator.solvers import Found, PaperProblem, Search, plan_and_bound
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "DecisionProblem",
-    "Resources",
-    "Solver",
-    "audit_constraints",
-    "balanced_association",
-    "read_solution",
-    "sharer_counts",
-    "slack_to_limit",
-]
-
 T = TypeVar("T")
 
 

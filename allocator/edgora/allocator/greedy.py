@@ -12,8 +12,6 @@ from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import Plan, Table
 
-__all__ = ["Associated", "Deadline", "GreedyGlobal", "assign_in_order"]
-
 
 class GreedyGlobal(SolverOptions, frozen=True):
     """Assigns (task, server) pairs in order of decreasing value, skipping pairs that no longer fit."""

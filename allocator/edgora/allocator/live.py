@@ -49,9 +49,6 @@ from edgora.wire.market.transactions import Allocation, OpenTask, Reason, RoundI
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 from edgora.wire.units import FINE_PER_WHOLE, Digest, ceil_div
 
-__all__ = ["LivePolicy", "LiveRound", "Survey", "propose", "propose_grants"]
-
-
 _BOUND_MARGIN = Fraction(1_000_000_001, 1_000_000_000)
 """A safety factor applied to a float bound before it is rounded up to wei (market.md 4)."""
 _RESOLUTION = 10**9

@@ -15,8 +15,6 @@ from edgora.allocator.formats.traces import Trace, TraceKind, TraceSource
 from edgora.allocator.radio import uniform_square
 from edgora.wire.errors import Refused
 
-__all__ = ["TracePositions", "positions_from_traces"]
-
 _EARTH_RADIUS_M = 6_371_008.8
 """The Earth's mean radius in metres."""
 _MAX_GAP_M = 100_000

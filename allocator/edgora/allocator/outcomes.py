@@ -11,8 +11,6 @@ from operator import attrgetter
 import msgspec
 import numpy as np
 
-__all__ = ["STAGES", "RunOutcome", "TaskOutcome", "mean_of_known"]
-
 STAGES = ("parents_ms", "upload_ms", "order_ms", "queue_ms", "run_ms", "certify_ms", "download_ms", "local_ms")
 """The parts of a task's latency, in order. They add up to it."""
 

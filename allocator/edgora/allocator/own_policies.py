@@ -11,8 +11,6 @@ from pathlib import Path
 
 from edgora.wire.errors import NotFound
 
-__all__ = ["FOLDER", "JOBS_VARIABLE", "add_folder_to_path", "trained_file"]
-
 FOLDER = Path("policies")
 JOBS_VARIABLE = "EDGORA_JOBS_DIR"
 

@@ -26,28 +26,6 @@ from edgora.allocator import own_policies
 from edgora.foundation import extras
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = [
-    "DEFAULT_PAPER",
-    "ENTRY_POINT_GROUP",
-    "Demo",
-    "EnvBenchmark",
-    "GrowthBenchmark",
-    "Paper",
-    "Part",
-    "UnusablePaper",
-    "add_cwd_to_path",
-    "bundled",
-    "load_part",
-    "names",
-    "names_offering",
-    "outside_code",
-    "outside_descriptions",
-    "paper",
-    "policy_name",
-    "require_fields",
-    "split_policy_name",
-]
-
 ENTRY_POINT_GROUP = "edgora.papers"
 DEFAULT_PAPER = "mta"
 """The paper whose solvers need no `PAPER:` prefix in live rounds."""

@@ -31,8 +31,6 @@ from edgora.reading.tables import read_whole
 from edgora.reading.text import decode_text
 from edgora.wire.errors import Refused
 
-__all__ = ["PlainInstance", "PlainOptions", "read_plain"]
-
 _log = logging.getLogger(__name__)
 _WHAT = "table of values and weights"
 _MOST_MAXIMISED_TASKS = 60

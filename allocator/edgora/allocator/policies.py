@@ -30,8 +30,6 @@ from edgora.allocator.registry import PolicyRunner, Solvers, policy, user_policy
 from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of, table_of
 from edgora.wire.errors import Refused
 
-__all__ = ["is_available", "is_bundled", "live_policy", "paper_of", "policy_runner"]
-
 _BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated, "deadline": Deadline}
 
 

@@ -16,20 +16,6 @@ from numpy.typing import ArrayLike
 
 from edgora.allocator.formats.arrays import Floats
 
-__all__ = [
-    "Channel",
-    "Fading",
-    "LogDistance",
-    "NoFading",
-    "PathLoss",
-    "PowerLaw",
-    "RayleighFading",
-    "distances",
-    "shannon",
-    "uniform_disc",
-    "uniform_square",
-]
-
 
 def shannon(bandwidth: ArrayLike, snr: ArrayLike) -> Floats:
     """Return the Shannon rate, bandwidth * log2(1 + snr). It is accurate even for a tiny signal-to-noise ratio."""

@@ -29,26 +29,6 @@ from edgora.allocator.solvers import Found, Search, Solver
 from edgora.foundation.numpy_values import from_numpy, takes_numpy
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 
-__all__ = [
-    "Policy",
-    "PolicyError",
-    "PolicyRunner",
-    "Problem",
-    "Solvers",
-    "draw",
-    "evaluate",
-    "learning",
-    "policy",
-    "problem",
-    "read_instance",
-    "shipped_policies",
-    "solve",
-    "split_instance_options",
-    "user_policy",
-    "versions",
-]
-
-
 _USER_BUDGET_S = 60.0
 """The `budget_s` that a user's policy gets when no time limit is given."""
 

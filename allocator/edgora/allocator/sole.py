@@ -23,8 +23,6 @@ from edgora.allocator.table import REJECTED, Plan, Weights, fill_greedily
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
-__all__ = ["SolePolicy"]
-
 _THINKING_SHARE = 0.7
 """The share of a round's budget that the policy gets. The rest is for building its table and sending its answer."""
 

@@ -23,26 +23,6 @@ from edgora.allocator.table import Table
 from edgora.foundation.numpy_values import from_numpy
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = [
-    "STOPPED_BY",
-    "Found",
-    "PaperProblem",
-    "Search",
-    "Solver",
-    "SolverOptions",
-    "Status",
-    "StepClock",
-    "Traced",
-    "TracedProblem",
-    "plan_and_bound",
-    "read_table_answer",
-    "solver_class",
-    "solver_of",
-    "table_of",
-    "traced_of",
-]
-
-
 Status = Literal["done", "optimal", "time_limit", "interrupted", "numerical"]
 """Why a search ended: its own stopping rule, a proof of optimality, the deadline, the caller, or numerical failure."""
 STOPPED_BY = {

@@ -18,8 +18,6 @@ from numpy.typing import NDArray
 
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["REJECTED", "Plan", "Table", "Weights", "associate_greedily", "fill_greedily"]
-
 Plan = Ints
 Weights = Ints | Floats
 

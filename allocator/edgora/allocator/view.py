@@ -13,8 +13,6 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.table import Table
 
-__all__ = ["RoundView", "Surroundings"]
-
 
 class Surroundings(NamedTuple):
     """What a scenario knows about a round and the ledger does not. Servers and tasks are in the round's order."""

@@ -17,8 +17,6 @@ from rich.panel import Panel
 from rich.table import Table
 from rich.text import Text
 
-__all__ = ["print_command", "print_overview", "usage"]
-
 _Rows = Iterable[tuple[str, str]]
 
 _VALUE_OF_TYPE = {"str": "TEXT", "int": "N", "float": "NUMBER", "path": "PATH"}

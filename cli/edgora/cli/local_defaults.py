@@ -14,8 +14,6 @@ import typer
 from edgora.cli.output import progress
 from edgora.wire.urls import base_url
 
-__all__ = ["IfNeeded", "announced", "noting_defaults"]
-
 _notes: ContextVar[dict[str, str]] = ContextVar("notes")
 """What the running command has yet to say, by URL."""
 

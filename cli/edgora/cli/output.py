@@ -36,24 +36,6 @@ from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
 
-__all__ = [
-    "COLUMNS",
-    "NOT_ON_WINDOWS",
-    "CommandResult",
-    "announce_server",
-    "build_table",
-    "cli_command",
-    "console",
-    "fail",
-    "format_gwei",
-    "missing_extra",
-    "print_json",
-    "print_wrapped",
-    "progress",
-    "refuse_dash",
-    "sanitise",
-]
-
 P = ParamSpec("P")
 
 _NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")

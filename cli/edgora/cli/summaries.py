@@ -3,8 +3,6 @@
 Each summary repeats the first paragraph of the command's docstring, for it would take a second to import them.
 """
 
-__all__ = ["SUMMARIES"]
-
 SUMMARIES = {
     "demo": "Run a complete platform in this process.",
     "up": "Run a platform on this machine until Ctrl-C.",

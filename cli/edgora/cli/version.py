@@ -7,8 +7,6 @@ import typer
 
 from edgora import __version__
 
-__all__ = ["app_commands"]
-
 
 def version(as_json: Annotated[bool, typer.Option("--json", help="Print one JSON document.")] = False) -> None:
     """Print the version of Edgora. Same as `edgora --version`."""

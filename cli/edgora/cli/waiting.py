@@ -8,8 +8,6 @@ from typing import Any, TypeVar
 from edgora.cli.output import progress
 from edgora.wire.errors import Unavailable
 
-__all__ = ["STARTUP_WAIT_S", "retry_until_available"]
-
 T = TypeVar("T")
 STARTUP_WAIT_S = 120.0
 

@@ -48,8 +48,6 @@ from edgora.web.own_hosts import NAMES_FIX, OwnHosts, OwnHostsMiddleware, named_
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 from edgora.wire.urls import NOT_A_NODE_FIX
 
-__all__ = ["STATIC", "build_board", "content_security_policy", "main", "run_board"]
-
 STATIC = Path(__file__).parent / "static"
 JS_CLIENT_FOLDER = Path(__file__).parent.parent / "js"
 """The folder of the JavaScript client, which is served at /static/edgora."""

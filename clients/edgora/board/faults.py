@@ -27,8 +27,6 @@ from edgora.ports.faults import FaultList, FaultOrder, Faults
 from edgora.web.own_hosts import OwnHosts, OwnHostsMiddleware
 from edgora.wire.errors import EdgoraError, Forbidden, Refused, TooLarge
 
-__all__ = ["HEADER", "fault_routes", "fault_service", "json_response", "require_same_origin"]
-
 HEADER = "X-Edgora-Board"
 """The header that every POST must set to 1. The board's page sets it, and scripts must set it too."""
 _MAX_ORDER_OCTETS = 1_024

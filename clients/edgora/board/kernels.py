@@ -9,8 +9,6 @@ from typing import Final, Literal
 from edgora.kernels import Manifest, load, names
 from edgora.kernels.bundled import result_suffix
 
-__all__ = ["BoardKernel", "KernelOption", "shipped_kernels"]
-
 FileKind = Literal["picture", "octets", "json", "nothing"]
 
 _DERIVED_ARGUMENTS: Final = {"width", "height", "channels"}

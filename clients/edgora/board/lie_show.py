@@ -43,8 +43,6 @@ from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, NotFound, Unavailable
 from edgora.wire.market.transactions import ResultCode
 
-__all__ = ["LieShow", "whose_turn"]
-
 _FACTORS, _FALSE_PRODUCT = (6, 7), 43
 _ONE_NUMBER = struct.Struct("<IId")
 """How matmul writes a matrix with one number."""

@@ -32,8 +32,6 @@ from edgora.foundation.container_advice import step_for_extra
 from edgora.wire.errors import EdgoraError, NotFound, Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest
 
-__all__ = ["BoardModel", "ServedModels", "model_routes"]
-
 _INPUT_BYTES: Final = 2**21
 """Enough for one photo as a detector takes it."""
 

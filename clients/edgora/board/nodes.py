@@ -20,8 +20,6 @@ from edgora.client import AsyncClient, Wallet
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["BoardNode", "BoardNodes", "ServerListing", "server_fetcher"]
-
 _log = logging.getLogger("edgora.board")
 _MAX_SERVERS = 64
 STARTUP_POLL_S = 1.0

@@ -9,8 +9,6 @@ from edgora.foundation.container_advice import adapted
 from edgora.wire.errors import EdgoraError
 from edgora.wire.rest import Problem
 
-__all__ = ["answer_problem"]
-
 
 async def answer_problem(_: Request, error: Exception) -> Response:
     """Convert an `EdgoraError` or a Starlette `HTTPException` into a problem+json response."""

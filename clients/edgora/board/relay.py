@@ -23,8 +23,6 @@ from edgora.outbound.websocket import Socket
 from edgora.wire.errors import NotFound, Unavailable
 from edgora.wire.rest.cors import is_open_to_browsers
 
-__all__ = ["calls_route", "relay_route", "solver_route"]
-
 _DATA_TYPES = ("application/json", "application/problem+json", "text/event-stream")
 
 

@@ -9,8 +9,6 @@ from edgora.web.own_hosts import NAMES_VARIABLE
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CLIENT_HEADER", "BoardSettings", "Rival", "board_origins", "origin_of", "proxy_names", "proxy_origins"]
-
 CLIENT_HEADER = "X-Real-IP"
 """The header that passes a phone's address to the nodes, for per-client limits (node.settings, client_header)."""
 

@@ -9,8 +9,6 @@ from starlette.routing import Route
 
 from edgora.allocator import papers
 
-__all__ = ["trainings_route"]
-
 _LIVE_LOGS = "*/weights/*-1x*.jsonl"
 """PAPER/weights/SOLVER-SIZE. On a platform, a learner decides for one device at a time."""
 

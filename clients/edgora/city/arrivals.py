@@ -16,8 +16,6 @@ from edgora.city.tracks.senders import Recording, find_senders, on_tracks_clock
 from edgora.reading.times import DAY_S
 from edgora.wire.errors import Refused
 
-__all__ = ["ARRIVALS", "Arrivals", "Frames", "Listed", "Trace"]
-
 _DRAWN_AT_ONCE = 1_024
 
 

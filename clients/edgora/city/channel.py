@@ -13,8 +13,6 @@ from edgora.allocator import radio
 from edgora.allocator.formats.arrays import Floats, Ints, NotNegative, Positive, StrictStruct
 from edgora.city.models import Kind
 
-__all__ = ["FADING", "HANDOVER", "PATH_LOSS", "SHADOWING", "Handover", "Shadowing"]
-
 
 class LogDistance(StrictStruct, frozen=True):
     """Macro cells: `pl0_db` at 1 km, and `pl1_db` more for each tenfold distance."""

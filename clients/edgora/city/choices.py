@@ -17,8 +17,6 @@ from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["DEVICE_POLICIES", "Answer", "Anywhere", "Decision", "DevicePolicy", "DeviceView", "Place"]
-
 Place = Literal["here", "edge", "cloud", "any"] | int
 """The phone; the server that it is connected to; the nearest without a radio; the platform's choice; or a server."""
 _Levels = Annotated[tuple[Annotated[float, msgspec.Meta(gt=0, le=1)], ...], msgspec.Meta(min_length=1)]

@@ -16,8 +16,6 @@ from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import readings
 
-__all__ = ["Numbers", "read_column", "read_names", "read_numbers", "read_times"]
-
 _MAX_FILE_BYTES = 128 * 2**20
 _FIELD = "workloads"
 _LIKE_A_MOMENT = re.compile(r"\d:\d\d|^\d+[-/]\d+[-/]\d|^\d\d?\.\d\d?\.\d{4}|^\d{8}T")

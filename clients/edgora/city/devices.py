@@ -26,8 +26,6 @@ from edgora.city.settings import DeviceSettings
 from edgora.wire.errors import Refused
 from edgora.wire.market.uplinks import Uplinks
 
-__all__ = ["WHOLE", "Band", "Choice", "Devices", "policy_failure"]
-
 _STREAM = 31
 _GIVE_UP_MS = 30_000
 """A phone stops a transfer this long after the deadline, and a firm task's upload at once. Out of coverage, one could take years."""

@@ -7,8 +7,6 @@ from edgora.allocator.formats.arrays import NotNegative, StrictStruct
 from edgora.city.groups import Profile
 from edgora.city.models import Kind
 
-__all__ = ["ENERGY", "Batteries", "Cubic", "Energy"]
-
 
 class Energy(Protocol):
     """Each method returns joules."""

@@ -27,8 +27,6 @@ from edgora.city.jobs import DecidedTask
 from edgora.city.notes import warn_once
 from edgora.wire.errors import Refused
 
-__all__ = ["FrameAnswer", "FramePolicy", "FrameView", "FrameWait", "Frames"]
-
 _log = logging.getLogger(__name__)
 
 FrameAnswer = tuple[Sequence[Answer], ArrayLike]

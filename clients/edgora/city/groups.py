@@ -10,8 +10,6 @@ from edgora.city.settings import Group, span
 from edgora.city.sizes import draw_sizes
 from edgora.wire.errors import Refused
 
-__all__ = ["Profile", "draw_profiles"]
-
 _STREAM = 37
 _DRAWN = ("speed", "compute_w", "power_w", "battery_j", "arrive_s", "stay_s")
 

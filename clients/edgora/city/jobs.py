@@ -20,8 +20,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["MAX_JOBS", "DecidedTask", "draw_counted_jobs", "has_task_files", "in_ms"]
-
 MAX_JOBS = 1_000_000
 """The most tasks of a run. Their records take about a gigabyte."""
 _STREAM = 17

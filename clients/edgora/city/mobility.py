@@ -19,8 +19,6 @@ from edgora.city.tracks.points import Unit
 from edgora.city.tracks.senders import Recording
 from edgora.wire.errors import Refused
 
-__all__ = ["MOBILITY", "Crowd", "Drive", "Follow", "Mobility", "Point", "Stand", "Walk", "Waypoint"]
-
 Point = tuple[float, float]
 Waypoint = tuple[float, float, float]
 """Seconds since the start, and x and y in metres."""

@@ -11,8 +11,6 @@ from edgora.allocator.formats.files import read_settings
 from edgora.city.settings import Model
 from edgora.wire.errors import Refused
 
-__all__ = ["Kind", "make_model"]
-
 _USERS_OWN = re.compile(r"[A-Za-z_][\w.]*:[A-Za-z_][\w.]*")
 
 

@@ -3,8 +3,6 @@
 import logging
 from collections.abc import Hashable
 
-__all__ = ["forget_warnings", "warn_once"]
-
 _given: set[Hashable] = set()
 
 

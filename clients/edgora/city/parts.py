@@ -8,8 +8,6 @@ from edgora.city.groups import Profile
 from edgora.city.mobility import Point
 from edgora.city.settings import Group
 
-__all__ = ["Phones", "Site"]
-
 
 class Site(NamedTuple):
     """A server as the city sees it."""

@@ -25,8 +25,6 @@ from edgora.foundation.numpy_values import from_numpy
 from edgora.wire.errors import Refused
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
-__all__ = ["PRICING_POLICIES", "Prices", "ServerView", "checked_price", "forwarding_toll"]
-
 _STREAM = 37
 _MFUEL = 1e6
 _MOST_NAMED = 8

@@ -3,8 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-__all__ = ["RowCount", "row_figures"]
-
 
 class RowCount(NamedTuple):
     """The rows of one file for one workload. Each is used, or left out for one reason."""

@@ -9,8 +9,6 @@ import numpy as np
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.city.city import Site
 
-__all__ = ["PerServer", "ServerArrays", "Sites", "read_only"]
-
 
 class ServerArrays(NamedTuple):
     """The fields of `Site`, and each server's state when the task was ready."""

@@ -8,26 +8,6 @@ import msgspec
 
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_FUEL
 
-__all__ = [
-    "DEFAULT_DEADLINE_MS",
-    "LEAST_STEP_MS",
-    "MAX_BYTES",
-    "MAX_PRICE",
-    "MIN_FUEL",
-    "MIN_PRICE",
-    "CitySettings",
-    "Degrees",
-    "DeviceSettings",
-    "Group",
-    "Kappa",
-    "Model",
-    "Workload",
-    "check_span",
-    "members",
-    "model_name",
-    "span",
-]
-
 Model = str | dict[str, Any]
 """A model's name or `module:object`; or a table with that under `model`, and the model's settings."""
 

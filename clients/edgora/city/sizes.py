@@ -11,8 +11,6 @@ from edgora.city.columns import read_column
 from edgora.city.models import Kind, make_model
 from edgora.wire.errors import Refused
 
-__all__ = ["SIZES", "Sizes", "draw_sizes"]
-
 
 class Sizes(Protocol):
     def draw(self, count: int, rng: np.random.Generator) -> ArrayLike:

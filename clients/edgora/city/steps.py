@@ -16,8 +16,6 @@ from edgora.city.parts import Phones, Site
 from edgora.city.settings import CitySettings, model_name
 from edgora.wire.errors import Refused
 
-__all__ = ["CHANNEL_MODELS", "Step", "Stepper"]
-
 CHANNEL_MODELS = ("path_loss", "shadowing", "fading", "handover")
 _BLOCK_LINKS = 2**16
 """So many links are computed at once. A step has several arrays of them, and all links of a city take 80 MB in each."""

@@ -13,8 +13,6 @@ from edgora.city.settings import CitySettings, Group, Model, members
 from edgora.city.tracks.senders import Recording
 from edgora.wire.errors import Refused
 
-__all__ = ["Ways"]
-
 _STREAM = 19
 _MAX_GAP_M = 100_000
 """About the reach of the largest cells."""

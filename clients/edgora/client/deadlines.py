@@ -13,17 +13,6 @@ from edgora.client.raising import asynccontextmanager, contextmanager
 from edgora.foundation.systems import LONGEST_WAIT_S
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "Deadline",
-    "asyncio_bound",
-    "blocking_bound",
-    "checked_timeout",
-    "is_bounded",
-    "now_s",
-    "unbounded",
-    "wait_s",
-]
-
 
 class Deadline(NamedTuple):
     """When an operation must have returned, by the clock of its event loop or else the monotonic one."""

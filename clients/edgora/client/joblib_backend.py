@@ -28,8 +28,6 @@ from edgora.client.raising import contextmanager, fix_shown
 from edgora.client.sync import Client
 from edgora.wire.errors import Refused
 
-__all__ = ["Backend"]
-
 if not hasattr(getattr(joblib, "ParallelBackendBase", None), "submit"):
     _detail = f'the backend "edgora" needs joblib 1.5 or later, and you have {joblib.__version__}'
     raise Refused(_detail, field="backend", fix="pip install --upgrade joblib")

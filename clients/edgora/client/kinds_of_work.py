@@ -13,8 +13,6 @@ from edgora.client.raising import fix_shown
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 
-__all__ = ["takes"]
-
 Operation = TypeVar("Operation", bound=Callable[..., Any])
 
 

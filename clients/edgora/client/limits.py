@@ -22,9 +22,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["CHOICES", "LIMITS", "Limits", "in_runtime", "refuse_unknown", "require_runtime"]
-
-
 _MEASURES: Mapping[str, Callable[[Any, str], int]] = {
     "seconds": parse_seconds,
     "deadline": parse_seconds,

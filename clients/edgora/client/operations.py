@@ -72,7 +72,6 @@ if TYPE_CHECKING:
     from edgora.client.models.operations import Models
     from edgora.client.models.ready import Ready, Vectors
 
-__all__ = ["Items", "Operations"]
 
 _TOP, _THRESHOLD = 5, 0.8
 T = TypeVar("T")

@@ -46,19 +46,6 @@ from edgora.wire.market.transactions import (
 from edgora.wire.tasks.inputs import OutputFile, ProgramOutput
 from edgora.wire.tasks.shares import ShareOutput
 
-__all__ = [
-    "Check",
-    "ProofDocument",
-    "ProofItem",
-    "Strip",
-    "Written",
-    "check_document",
-    "document_of",
-    "read_document",
-    "read_documents",
-    "with_payment",
-]
-
 
 class ProofItem(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
     """One proof from the ledger. Every field is verified."""

@@ -12,8 +12,6 @@ from typing import Generic, ParamSpec, TypeVar, cast
 
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["add_note", "asynccontextmanager", "contextmanager", "fix_shown"]
-
 P = ParamSpec("P")
 T = TypeVar("T")
 R = TypeVar("R")

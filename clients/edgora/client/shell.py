@@ -48,8 +48,6 @@ from edgora.outbound.clients import ENDLESS
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.urls import LOCAL_NODES, without_userinfo
 
-__all__ = ["Shell", "copy_signature", "loop_ms", "now_ms", "request_arguments"]
-
 HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
 Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
 LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awaitable in the asynchronous client

@@ -15,8 +15,6 @@ from edgora.kernels.images import Raster, Strips
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.inputs import TaskInput
 
-__all__ = ["Halves", "SplitRefused", "split", "splittable"]
-
 
 class SplitRefused(ValueError):
     """The call cannot be split. The message gives the reason."""

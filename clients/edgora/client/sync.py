@@ -91,7 +91,6 @@ if TYPE_CHECKING:
     from edgora.client.models.calls import Caller
     from edgora.client.models.operations import Models
 
-__all__ = ["Client"]
 
 P = ParamSpec("P")
 T = TypeVar("T")

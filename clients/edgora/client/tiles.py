@@ -16,9 +16,6 @@ from edgora.kernels.images import MAX_SAMPLES, MAX_TILED_SAMPLES, Raster, Strips
 from edgora.kernels.pictures import default_options
 from edgora.wire.errors import TooLarge
 
-__all__ = ["TilePosition", "TileResults", "Tiles", "rebuild_outputs"]
-
-
 _MAX_TILE_FUEL = 300_000_000
 """The most fuel for one tile. The servers of the bundled scenarios can audit this much in time."""
 

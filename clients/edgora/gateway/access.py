@@ -7,8 +7,6 @@ from edgora.gateway.problems import problem_of, problem_response
 from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings
 from edgora.web.own_hosts import ORIGINS_VARIABLE, OwnHosts
 
-__all__ = ["AccessMiddleware"]
-
 
 class AccessMiddleware(GuardMiddleware):
     """The guards, with a gateway's settings and its forms of errors."""

@@ -22,8 +22,6 @@ from edgora.web.events import event_frame
 from edgora.wire.errors import NoQuorum
 from edgora.wire.rest import Problem
 
-__all__ = ["ACCEPTED", "JOB_HEADERS", "JobBody", "answer", "describe", "describe_anew", "event_stream", "goes_on"]
-
 JOB_HEADERS = (
     "Edgora-Job",
     "Edgora-Cost-Wei",

@@ -15,8 +15,6 @@ from edgora.client.tools import CARD, DEFAULTS, purpose_of, read_card, require_l
 from edgora.gateway.spool import Folder
 from edgora.wire.errors import Conflict, NotFound, Refused
 
-__all__ = ["READY_MODELS", "Catalogue", "Entry", "Kind", "Upload"]
-
 Kind = Literal["kernel", "module", "script", "model", "classify", "detect", "embed", "weights"]
 
 READY_MODELS: tuple[Kind, ...] = ("classify", "detect", "embed")

@@ -11,8 +11,6 @@ from edgora.gateway.jobs.channel_use import ChannelUse
 from edgora.gateway.options import Limits
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["Channels"]
-
 _log = logging.getLogger("edgora.gateway")
 
 _MOST_CHANNELS = 16

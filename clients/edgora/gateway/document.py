@@ -6,8 +6,6 @@ from edgora import kernels
 from edgora.gateway.options import KernelOption, kernel_options
 from edgora.gateway.problems import OPENAI_PATHS
 
-__all__ = ["BINARY", "DOWNLOAD", "EVENTS", "RESULT", "completed"]
-
 _FILE = {"schema": {"type": "string", "format": "binary"}}
 BINARY = {"application/octet-stream": _FILE}
 EVENTS: dict[str, Any] = {"text/event-stream": {"schema": {}}}

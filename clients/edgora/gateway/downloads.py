@@ -14,8 +14,6 @@ from edgora.adapters.net.http_conditions import failed_condition
 from edgora.gateway.jobs import GatewayJob, Jobs
 from edgora.gateway.problems import BeyondEnd, Gone, problem_of, problem_response
 
-__all__ = ["Download", "file_response", "result_response", "stream_response"]
-
 _CHUNK_BYTES = 2**18
 _RANGE = re.compile(r"bytes=(?:([0-9]{1,18})-([0-9]{0,18})|-([0-9]{1,18}))", re.IGNORECASE)
 _ASKS_FOR_JSON = re.compile(r"(^|,)\s*application/json\s*(?![^,]*;\s*q=0(\.0*)?\s*(,|$))(;|,|$)", re.IGNORECASE)

@@ -23,8 +23,6 @@ from edgora.gateway.spool import MAX_JSON_BYTES, Folder, Part
 from edgora.wire.encoding.large_json import check_count
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = ["router"]
-
 _EXAMPLE = {"schema": {"type": "object"}, "example": {"model": "embed", "input": ["a text", "another"]}}
 _ONLY: dict[str, object] = {
     **dict.fromkeys(("instruction", "truncate_prompt_tokens", "truncation_direction", "truncation_side", "pooling")),

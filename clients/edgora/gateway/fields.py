@@ -16,17 +16,6 @@ from edgora.gateway.jobs import Output
 from edgora.gateway.options import Limits
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "HARMLESS",
-    "IGNORED_HEADER",
-    "TRUNCATED_HEADER",
-    "NullAsAbsent",
-    "listed",
-    "mended_json",
-    "refuse_repeats",
-    "sort_fields",
-]
-
 IGNORED_HEADER, TRUNCATED_HEADER = "Edgora-Ignored", "Edgora-Truncated"
 _LIMITS = tuple(Limits.model_fields)
 _LIKE_A_LIMIT = re.compile(r"cost|price|budget|spend|(?<!de)limit|deadline|verif|audit|fees?$|seconds|memory|wei$")

@@ -31,8 +31,6 @@ from edgora.reading.text import as_utf8, parse_json
 from edgora.wire.encoding.large_json import check_count
 from edgora.wire.errors import NoRuntime, NotFound, Refused
 
-__all__ = ["generating_names", "router"]
-
 T = TypeVar("T")
 
 _MAX_CHAT_BYTES, _MAX_AUDIO_BYTES = 2**22, 2**30

@@ -9,8 +9,6 @@ from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, Gauge, gen
 from edgora.gateway.jobs import Jobs, JobState
 from edgora.wire.rest import Health
 
-__all__ = ["router"]
-
 
 def router(jobs: Jobs) -> APIRouter:
     routes = APIRouter(include_in_schema=False)

@@ -34,8 +34,6 @@ from edgora.wire.encoding.large_json import (
 )
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["JSON_LENGTH", "router"]
-
 _DTYPES = {
     **{f"{sign}INT{bits}": f"{sign.lower()}int{bits}" for sign in ("", "U") for bits in (8, 16, 32, 64)},
     **{f"FP{bits}": f"float{bits}" for bits in (16, 32, 64)},

@@ -18,8 +18,6 @@ from edgora.gateway.options import ListQuery
 from edgora.gateway.problems import ending
 from edgora.wire.errors import Conflict, NotFound
 
-__all__ = ["router"]
-
 _CANCEL_WAIT_S = 20
 _JOBS_PER_PIECE = 100
 

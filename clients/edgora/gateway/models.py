@@ -28,7 +28,6 @@ from edgora.wire.errors import Conflict, Refused, TooLarge
 if TYPE_CHECKING:
     from edgora.client.model_tools import AsyncModel, Vectors
 
-__all__ = ["MAX_TEXTS", "RUNTIME_HEADER", "TEXTS_FIX", "Models", "TextOptions", "keep_answer", "keep_json"]
 
 RUNTIME_HEADER = "Edgora-Runtime"
 MAX_TEXTS = 2_048

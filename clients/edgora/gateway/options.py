@@ -9,8 +9,6 @@ from edgora import kernels
 from edgora.client.tools import LIMITS
 from edgora.wire.errors import Refused
 
-__all__ = ["KernelOption", "Limits", "ListQuery", "RunOptions", "kernel_options"]
-
 T = TypeVar("T")
 
 _PAGE, _MAX_PAGE = 50, 200

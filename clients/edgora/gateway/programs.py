@@ -33,8 +33,6 @@ from edgora.kernels.bundled import result_suffix
 from edgora.kernels.images import count_samples
 from edgora.wire.errors import NotFound, OverBudget, Refused
 
-__all__ = ["MEMORY_PER_JSON_BYTE", "kernel_work", "only_file", "picture_plan", "program_work"]
-
 _BYTES_PER_SAMPLE = 8
 """A picture exists decoded, in tiles, sealed, and as the result in the same forms."""
 _SAMPLES_PER_PLACE = 450_000

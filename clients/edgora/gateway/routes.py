@@ -24,7 +24,6 @@ from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 if TYPE_CHECKING:
     from edgora.gateway.models import Models
 
-__all__ = ["router"]
 
 _MAX_MODEL_BYTES = 2**29
 """To check a model takes three times its size in memory. The owner can offer larger ones."""

@@ -35,8 +35,6 @@ from edgora.web.api_pages import api_pages
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.rest import Problem
 
-__all__ = ["serve"]
-
 _ABOUT = "Plain REST for Edgora. This gateway holds its owner's key: it seals each input, pays, and checks the result."
 _LINKS = {
     "docs": "every request, to try out",

@@ -8,8 +8,6 @@ from pathlib import Path
 from edgora.wire.errors import Refused
 from edgora.wire.urls import is_loopback
 
-__all__ = ["DEFAULT_LIMIT", "DEFAULT_PORT", "PLAY_LIMIT", "TOKEN_VARIABLE", "GatewaySettings", "curl_line"]
-
 DEFAULT_PORT = 8070
 DEFAULT_LIMIT = 10**16
 PLAY_LIMIT = 10**19

@@ -15,8 +15,6 @@ from edgora.gateway.jobs.preferences import read_preferences
 from edgora.gateway.problems import problem_of, problem_response
 from edgora.wire.errors import Refused, TooMany
 
-__all__ = ["SheddingMiddleware"]
-
 _FREE_POSTS = ("/v1/jobs/", "/v2/repository/")
 """All other POSTs start a job."""
 _BOOL = TypeAdapter(bool)

@@ -30,7 +30,6 @@ from edgora.wire.market.transactions import MAX_FILES
 if TYPE_CHECKING:
     from _hashlib import HASH
 
-__all__ = ["FULL_DISK", "MAX_JSON_BYTES", "MAX_READ_WHOLE", "Folder", "Part", "Spool", "disk_full"]
 
 FULL_DISK = frozenset((errno.ENOSPC, errno.EDQUOT))
 MAX_READ_WHOLE = 2**28

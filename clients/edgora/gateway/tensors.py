@@ -12,8 +12,6 @@ from edgora.client.model_tools import TensorInfo, check_shape
 from edgora.wire.encoding.json_arrays import NOT_FINITE, UnevenItems, to_array
 from edgora.wire.errors import Refused
 
-__all__ = ["from_bytes", "from_json", "to_bytes", "to_json"]
-
 _LENGTH_BYTES = 4
 
 

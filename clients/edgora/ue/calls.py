@@ -20,8 +20,6 @@ from edgora.wire.market.channels import CORE_MS
 from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import MAX_PACK_BYTES, MAX_PAGES
 
-__all__ = ["Calls"]
-
 _LEAST_PAGES = 64
 """A larger call than its pack expects would have to wait for another."""
 

@@ -23,8 +23,6 @@ from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import Wave
 from edgora.wire import rest
 
-__all__ = ["DecisionReporter"]
-
 _PAUSE_S = 1.0
 """The least time between two reports."""
 _TIMEOUT_S = 5.0

@@ -16,8 +16,6 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["Device", "LocalRun"]
-
 
 class LocalRun(NamedTuple):
     output: bytes

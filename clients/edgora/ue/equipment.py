@@ -51,7 +51,6 @@ from edgora.wire.units import FINE_PER_WHOLE, shown_price
 if TYPE_CHECKING:
     from edgora.ue.device import Device
 
-__all__ = ["Equipment"]
 
 T = TypeVar("T")
 _EXPIRES_AFTER_MS = 4_000

@@ -39,7 +39,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.ue.device import Device
 
-__all__ = ["run_fleet"]
 
 _log = logging.getLogger(__name__)
 _WEI_PER_GWEI = 10**9

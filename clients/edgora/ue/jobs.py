@@ -13,8 +13,6 @@ from edgora.ue.records import FollowedPlan, TaskRecord
 from edgora.ue.roaming import CellLink
 from edgora.ue.workload import air_bits
 
-__all__ = ["JobRun"]
-
 Remote = Callable[[DecidedTask, int, bool], Awaitable[None]]
 """Has a part computed, given its source and whether only that may compute it. Raises EdgoraError."""
 

@@ -28,20 +28,6 @@ from edgora.kernels.bundled import verify_output
 from edgora.ue.plan import Mining
 from edgora.wire.errors import EdgoraError
 
-__all__ = [
-    "PUZZLE_KERNEL",
-    "MinedSlot",
-    "MiningUe",
-    "PolicyMeans",
-    "Puzzle",
-    "SolvedPuzzle",
-    "compare_policies",
-    "draw_puzzle",
-    "load_baseline",
-    "load_miner",
-    "mine",
-]
-
 PUZZLE_KERNEL = "hashpuzzle"
 _OCTETS_PER_KB = 125
 """A kb is 10^3 bits, as in the paper."""

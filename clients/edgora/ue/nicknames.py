@@ -1,7 +1,5 @@
 """The names by which the terminal calls devices. The board's `links.js` gives the same ones."""
 
-__all__ = ["nickname"]
-
 _COLOURS = """Amber Aqua Azure Beige Black Blue Brass Brown Coral Cream Cyan Gold Green Grey Indigo Ivory
 Jade Khaki Lemon Lilac Lime Mint Navy Olive Peach Pink Plum Red Rust Silver Teal White"""
 _ANIMALS = """Ant Bat Bear Bee Boar Cat Crab Crow Deer Dove Duck Eel Elk Fox Frog Goat

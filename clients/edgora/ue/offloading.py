@@ -22,8 +22,6 @@ from edgora.ue.workload import DrawnTask, air_bits
 if TYPE_CHECKING:
     from edgora.ue.device import Device, LocalRun
 
-__all__ = ["SplitTask", "follow", "record_measured_times"]
-
 
 @dataclass
 class SplitTask:

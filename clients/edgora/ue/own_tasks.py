@@ -32,8 +32,6 @@ from edgora.wire.tasks.module import inspect, module_digest
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, RUNTIMES, WASI
 from edgora.wire.units import Fuel, Millis, Octets, ceil_div
 
-__all__ = ["draw_own_task", "files_of"]
-
 _Task = tuple[Order, Callable[[bytes], bool]]
 """An order, and the check of its output."""
 

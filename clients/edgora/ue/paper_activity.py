@@ -14,8 +14,6 @@ from edgora.ue.records import TaskRecord
 from edgora.ue.replanning import Wave
 from edgora.wire import rest
 
-__all__ = ["summarize_papers"]
-
 
 def summarize_papers(
     waves: Sequence[Wave], records: Sequence[TaskRecord], mined: Sequence[MinedSlot], mining_policy: str

@@ -17,20 +17,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.city.jobs import DecidedTask
 
-__all__ = [
-    "Arrival",
-    "Fate",
-    "Fleet",
-    "Mining",
-    "Planning",
-    "Refunds",
-    "draw_arrivals",
-    "draw_positions",
-    "own_paths",
-    "planning_pause_ms",
-    "servers_by_distance",
-    "with_duration",
-]
 
 PositiveInt = Annotated[int, msgspec.Meta(ge=1)]
 Weight = Annotated[float, msgspec.Meta(ge=0)]

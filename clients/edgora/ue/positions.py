@@ -14,8 +14,6 @@ from edgora.outbound.clients import async_http_client
 from edgora.ue.roaming import Roaming
 from edgora.wire import rest
 
-__all__ = ["REPORT_INTERVAL_S", "tell_positions"]
-
 REPORT_INTERVAL_S = 20.0
 _MOVING_INTERVAL_S = 1.0
 """The interval while the UEs of a city move."""

@@ -13,8 +13,6 @@ import numpy as np
 from edgora.allocator.radio import Channel, RayleighFading
 from edgora.ue.plan import Fleet, servers_by_distance
 
-__all__ = ["RadioTransport", "TransmissionCallback", "draw_fading", "link_rates"]
-
 TransmissionCallback = Callable[[httpx2.Request, bool, float], None]
 """A callback after each transmission. It gets the request, True for the uplink, and the air time in seconds."""
 

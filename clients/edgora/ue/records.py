@@ -6,8 +6,6 @@ from edgora.ue.miner import MinedSlot
 from edgora.ue.replanning import Wave
 from edgora.wire.errors import DepositShort, EdgoraError, OverBudget
 
-__all__ = ["FleetRun", "FollowedPlan", "TaskRecord"]
-
 
 class FollowedPlan(msgspec.Struct, kw_only=True):
     """What the allocation policy's plan said about a task, and what was measured.

@@ -45,8 +45,6 @@ from edgora.wire.errors import EdgoraError, Refused, TooMany, Unavailable
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import ceil_div
 
-__all__ = ["PlanService", "Planner", "TaskCache", "Wave", "Waves"]
-
 _log = logging.getLogger("edgora.ue.replanning")
 
 ServerPositions = Mapping[int, tuple[float, float]]

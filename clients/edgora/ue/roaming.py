@@ -23,8 +23,6 @@ from edgora.city.prices import Prices
 from edgora.ue.records import TaskRecord
 from edgora.ue.workload import air_bits
 
-__all__ = ["CellLink", "Roaming", "awaited_task"]
-
 awaited_task: ContextVar[TaskRecord | None] = ContextVar("awaited_task", default=None)
 """The task whose result the current asyncio task is waiting for."""
 

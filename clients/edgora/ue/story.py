@@ -7,8 +7,6 @@ from edgora.ue.records import TaskRecord
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["describe_ending", "story_of"]
-
 _STAGED = {"cancel": "its device cancels it", "expire": "it bids too little"}
 
 

@@ -13,8 +13,6 @@ from edgora.kernels import load
 from edgora.kernels.bundled import folder_of, to_kernel_input, verify_output
 from edgora.wire.tasks.inputs import TaskInput
 
-__all__ = ["DrawnTask", "air_bits", "draw_task", "job_task"]
-
 _OVERHEAD_OCTETS = 2_048
 """The bytes of overhead on a sealed (encrypted) input or result: keys, offer and header."""
 _CALL_OCTETS = 200

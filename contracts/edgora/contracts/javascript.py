@@ -6,8 +6,6 @@ from pathlib import Path
 from edgora.contracts import known_bytecodes, regions, released, settlement
 from edgora.contracts.sources import ROOT
 
-__all__ = ["TABLE", "table_text"]
-
 TABLE: Path = ROOT.parent / "clients/edgora/js/account/contracts.js"
 """It exists only in a checkout."""
 _HEAD = """\

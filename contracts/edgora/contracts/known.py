@@ -21,8 +21,6 @@ from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
-__all__ = ["check_code", "check_contract", "constructed_address"]
-
 _ACCEPT = "give its hash in --accept-code or EDGORA_ACCEPT_CODE"
 
 

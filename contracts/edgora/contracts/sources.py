@@ -9,18 +9,6 @@ from pathlib import Path
 
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "ARTIFACTS",
-    "ROOT",
-    "SETTINGS",
-    "SOLC_VERSION",
-    "SOURCES",
-    "imported_sources",
-    "require_fresh",
-    "sources_hash",
-    "stale_contracts",
-]
-
 ROOT = Path(__file__).resolve().parents[2]
 """In a checkout, the folder contracts/."""
 ARTIFACTS = Path(__file__).resolve().parent / "artifacts"

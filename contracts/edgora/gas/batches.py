@@ -23,8 +23,6 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.errors import Refused
 
-__all__ = ["COLUMNS", "PAID_SERVERS", "BatchSize", "combinations", "read_csv", "table_rows", "write_csv"]
-
 COLUMNS = ("tasks", "users", "validators", "gas", "gas_per_task")
 PAID_SERVERS = 4
 """The servers among which the tasks of a measured batch are spread, however many validators there are."""

@@ -6,8 +6,6 @@ from typing import NamedTuple
 from edgora.wire.chain.settlement import MIN_VALIDATORS
 from edgora.wire.market.gas import GAS_PRICE_UNIT, PricedParams, max_settlement_fee, min_task_pay
 
-__all__ = ["COIN_PRICES_USD", "BreakEven", "break_even_rows"]
-
 COIN_PRICES_USD = (100, 1_000, 4_000)
 """The prices of the chain's coin (10^18 wei) to tabulate, in dollars."""
 _GAS_PRICES_GWEI = (0.01, 0.1, 1, 10, 100)

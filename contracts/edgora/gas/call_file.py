@@ -23,8 +23,6 @@ from edgora.wire.chain.coins import parse_address, parse_wei
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
-__all__ = ["OwnCall", "OwnCalls", "read_calls"]
-
 _ACCOUNTS = {"user": SigningKey.derived("gas own user"), **{f"server{n}": validator_key(n) for n in range(4)}}
 _FORMS = {
     "address": f"0x and 40 hex digits, or one of {', '.join(_ACCOUNTS)}, in quotes",

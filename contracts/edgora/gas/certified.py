@@ -23,8 +23,6 @@ from edgora.wire.ledger.blocks import (
     validators_hash,
 )
 
-__all__ = ["Quorum"]
-
 
 def _placeholder_hash(label: str, number: int) -> bytes:
     """Return a 32-byte placeholder for a hash whose preimage is never checked."""

@@ -9,8 +9,6 @@ from typing import NamedTuple
 
 from edgora.gas.limits import PAPER_GAS
 
-__all__ = ["PAPER_USERS", "Trade", "compare_five_users", "compare_trades", "paper_ether", "paper_usd"]
-
 PAPER_USERS = 5
 """The phones of the paper's experiment, among which it divides its total."""
 _PAPER_GWEI_PER_GAS = 20

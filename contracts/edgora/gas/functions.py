@@ -7,8 +7,6 @@ from eth_utils.abi import abi_to_signature
 
 from edgora.contracts import regions, settlement
 
-__all__ = ["MEASURED", "functions_of", "unmeasured"]
-
 MEASURED = frozenset(
     {
         "advanceEpoch(bytes,uint64,uint256,bytes,uint64,bytes,bytes32)",

@@ -5,8 +5,6 @@
 
 from collections.abc import Mapping
 
-__all__ = ["BUDGETS", "PAPER_FUNCTIONS", "PAPER_GAS"]
-
 BUDGETS: Mapping[str, int] = {
     "deploy": 3_100_000,
     "register": 145_000,

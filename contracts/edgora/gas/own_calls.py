@@ -7,8 +7,6 @@ from edgora.gas.call_file import OwnCalls
 from edgora.gas.testbed import check_usable, open_testbed
 from edgora.wire.errors import Refused, RuleRefused
 
-__all__ = ["measure_calls"]
-
 
 def measure_calls(calls: OwnCalls, url: str = "", profile: dict[str, dict[str, int]] | None = None) -> dict[str, int]:
     """Return each row's gas, on the chain at `url` or a new anvil. Raises Refused if a call reverts."""

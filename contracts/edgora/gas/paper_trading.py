@@ -12,8 +12,6 @@ from edgora.contracts import paper_trading
 from edgora.contracts.sources import require_fresh
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["measure_paper_trading"]
-
 # The terms of the measured trade.
 _DATA_SIZE = 24_000_000
 _WORK_SIZE = 26_400_000_000

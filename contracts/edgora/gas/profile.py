@@ -11,8 +11,6 @@ from typing import Any
 
 from edgora.wire.errors import Refused
 
-__all__ = ["CAUSES", "split_by_cause"]
-
 _BY_OPCODE = {
     "SSTORE": "storage",
     "SLOAD": "storage",

@@ -2,8 +2,6 @@
 
 from collections.abc import Mapping
 
-__all__ = ["MEANINGS"]
-
 MEANINGS: Mapping[str, str] = {
     "deploy": "deploy the contract",
     "register": "register a server",

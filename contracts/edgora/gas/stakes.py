@@ -7,8 +7,6 @@ from edgora.gas.testbed import Testbed, contract_parameters
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import quorum
 
-__all__ = ["measure_stakes"]
-
 
 async def measure_stakes(testbed: Testbed) -> None:
     """Add these rows to the testbed's table. The chain is left as it was."""

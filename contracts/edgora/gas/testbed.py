@@ -18,17 +18,6 @@ from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "BLOCK_RECEIPTS",
-    "EXIT_DELAY_S",
-    "START_TIME_S",
-    "Testbed",
-    "check_usable",
-    "contract_parameters",
-    "open_testbed",
-    "validator_key",
-]
-
 START_TIME_S = 2_000_000_000
 """The Unix time at which a testbed's clock starts."""
 BLOCK_RECEIPTS = 256

@@ -20,8 +20,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.uplinks import Uplinks
 from edgora.wire.units import ceil_div
 
-__all__ = ["Accounts"]
-
 _MARKET_ROUND_TRIPS = 3
 """A far executor hears of its task and files the result, fetches the input, and has the result copied."""
 

@@ -15,8 +15,6 @@ from edgora.ue.roaming import Roaming
 from edgora.ue.workload import draw_task
 from edgora.wire.market.transactions import RoundInstance
 
-__all__ = ["Load", "kernel_arrivals", "uncounted"]
-
 _LONGEST_S, _MOST_TASKS = 7_200.0, 300_000
 """All tasks of workloads are drawn in advance, and every step of a city is kept."""
 

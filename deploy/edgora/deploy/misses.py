@@ -17,8 +17,6 @@ from edgora.market.model.rules import greedy, round_table
 from edgora.wire.market.events import Choice
 from edgora.wire.market.transactions import MAX_FUEL, MAX_INPUT, MAX_OPEN, MAX_OPEN_PER_UE, MAX_OUTPUT, RoundInstance
 
-__all__ = ["LEFT_BY_POLICY", "WRONG_RESULT", "Misses", "passed_over"]
-
 LEFT_BY_POLICY = "LEFT_BY_POLICY"
 """A run enters this reason when a plan passes a task over. It stands if the task never gets a server."""
 WRONG_RESULT = "WRONG_RESULT"

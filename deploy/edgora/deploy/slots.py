@@ -12,8 +12,6 @@ from edgora.deploy.scenario import Scenario
 from edgora.wire.market.instances import LongLiveServer
 from edgora.wire.units import FINE_PER_WHOLE, whole_price
 
-__all__ = ["FEW", "Slots"]
-
 FEW = 8
 """So many servers are sooner checked one by one than as arrays."""
 _FULL = 2**63 - 1

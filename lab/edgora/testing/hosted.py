@@ -15,8 +15,6 @@ from edgora.client.raising import contextmanager
 from edgora.outbound.clients import http_client
 from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["Hosted"]
-
 T = TypeVar("T")
 
 

@@ -5,8 +5,6 @@ from fnmatch import fnmatchcase
 
 from edgora.wire.errors import Refused
 
-__all__ = ["check_keys"]
-
 
 def check_keys(keys: Sequence[str], obeyed: Sequence[str], platform: str) -> Sequence[str]:
     """Return `keys`, each written KEY=VALUE. Raises Refused for one that fits no pattern in `obeyed`."""

@@ -17,8 +17,6 @@ from edgora.compute.limits import RunResult
 from edgora.lab.platform_sim import IdleTimeLoop
 from edgora.ports.runner import Job
 
-__all__ = ["SharedLoop"]
-
 _POLL_INTERVAL_S = 0.002
 _ACTIVITY = re.compile(rb"\n(?:State|voluntary_ctxt_switches):\s+(\w+)")
 

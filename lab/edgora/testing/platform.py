@@ -16,8 +16,6 @@ from edgora.ports.faults import Lie
 from edgora.testing.hosted import Hosted
 from edgora.wire.errors import Refused
 
-__all__ = ["DEPOSIT_WEI", "Platform"]
-
 T = TypeVar("T")
 DEPOSIT_WEI = 10**18
 

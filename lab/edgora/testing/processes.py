@@ -24,8 +24,6 @@ from edgora.testing.platform import Platform
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["ProcessPlatform"]
-
 _KEYS = "market.*", "consensus.*", "consortium.*", "work.*", "servers", "servers.*", "paced", "policy", "seed"
 _ALLOCATOR_START_S = 300
 """At its first start on a machine, it compiles its solvers."""

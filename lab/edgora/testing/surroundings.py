@@ -23,8 +23,6 @@ from edgora.foundation.timeouts import within
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.seeds import Entropy
 
-__all__ = ["surroundings_of"]
-
 _MODULES = (
     "edgora.client.deadlines",
     "edgora.client.shell",

@@ -35,8 +35,6 @@ from edgora.testing.surroundings import surroundings_of
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused
 
-__all__ = ["VirtualPlatform"]
-
 T = TypeVar("T")
 
 

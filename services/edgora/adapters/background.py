@@ -5,8 +5,6 @@ import itertools
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
 
-__all__ = ["BackgroundTasks", "PendingRequests"]
-
 T = TypeVar("T")
 _CLEAN_UP_S = 10.0
 

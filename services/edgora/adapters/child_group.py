@@ -11,8 +11,6 @@ import subprocess
 from functools import cache
 from typing import Any, Self
 
-__all__ = ["ChildGroup", "ServiceProcess", "default_group"]
-
 _GUARD_SCRIPT = 'trap "" TERM INT HUP; read -r _ || { kill -TERM 0; sleep 40; kill -KILL 0; }'
 """A line on stdin means a clean exit. On EOF the group gets SIGTERM, and SIGKILL 40 s later."""
 

@@ -11,8 +11,6 @@ from collections.abc import Callable
 from edgora.ports.clock import Alarm
 from edgora.wire.units import Millis
 
-__all__ = ["SystemClock"]
-
 
 class SystemClock:
     """A clock built from a wall clock and a monotonic clock, both in nanoseconds. Tests can replace them."""

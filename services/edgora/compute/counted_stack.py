@@ -17,8 +17,6 @@ from edgora.compute.rewriting import Sections, code_section, function_bodies, in
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import RESERVED_PREFIX, Reader, Section
 
-__all__ = ["HEADROOM", "OVERFLOWED", "STACK_USED", "count_stack", "uncounted_overflow"]
-
 STACK_USED: Final = RESERVED_PREFIX + "stack"
 """The exported global. The host sets it to 0 before it calls the module."""
 OVERFLOWED: Final = -1

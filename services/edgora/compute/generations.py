@@ -23,19 +23,6 @@ from edgora.compute.runtimes.classic.engine import ENGINE
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import ONNX, kind_of
 
-__all__ = [
-    "FIRST",
-    "NEWEST",
-    "PORTABLE",
-    "PORTABLE_FIX",
-    "EnginesOf",
-    "as_ended_in",
-    "founding_engine",
-    "generation_of",
-    "id_in",
-    "target_of",
-]
-
 FIRST: Final = 1
 NEWEST: Final = 2
 """Of those for servers that are alike."""

@@ -13,8 +13,6 @@ from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["run_model"]
-
 
 @dataclass(frozen=True, slots=True)
 class _DiskFile:

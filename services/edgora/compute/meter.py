@@ -22,8 +22,6 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["SlotSpeed", "calibrate", "calibrated_speed", "ordinary_speed", "release_ms"]
-
 SlotSpeed = int
 """The fuel per second of one slot, which runs one task at a time. A server advertises its `speed` in this unit."""
 

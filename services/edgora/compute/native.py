@@ -20,19 +20,6 @@ import wasmtime
 from wasmtime import _ffi as ffi
 from wasmtime._extern import wrap_extern
 
-__all__ = [
-    "LIBRARY",
-    "FuelGauge",
-    "HostCallback",
-    "call_in_slices",
-    "export",
-    "has_exception",
-    "host_function",
-    "memory_view",
-    "new_trap",
-    "set_stack_size",
-]
-
 # The library is opened again so that these prototypes do not replace the package's. Calls through PyDLL keep the GIL:
 # a thread that releases it may wait 5 ms to get it back.
 LIBRARY: Final = Path(ffi.dll._name)

@@ -27,8 +27,6 @@ from edgora.wire.tasks.packs import START_FUEL, PackedRun, PackInput, PackOutput
 from edgora.wire.tasks.shares import SHARE_FUEL, SharedInput, ShareInput, ShareOutput, output_of
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["RunProgress", "run_pack"]
-
 _TAIL_BYTES, _APART_BYTES = 2**14, 2**21
 """So much of standard error is kept apart for one run, and for all runs."""
 

@@ -8,8 +8,6 @@ from edgora.compute.counted_stack import count_stack
 from edgora.compute.rewriting import Sections, code_section, function_bodies, rewrite, skip_vector_immediates
 from edgora.wire.tasks.module import Reader, Section
 
-__all__ = ["made_portable"]
-
 _VECTOR: Final = 0xFD
 _MAYBE_MULTIPLY_ADDS: Final = re.compile(rb"\xfd[\x85-\x88][\x02\x82]")
 _TIMES_ONE: Final = {

@@ -5,8 +5,6 @@ import os
 import sys
 from typing import Final
 
-__all__ = ["LONG_RUN_MS", "lower_process_priority", "lower_thread_priority"]
-
 LONG_RUN_MS: Final = 200
 """The processor time after which a run counts as long."""
 _NICENESS: Final = 4

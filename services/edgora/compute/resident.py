@@ -7,8 +7,6 @@ from edgora.compute.limits import Limits, Progress, RunResult
 from edgora.compute.stop import Stop
 from edgora.wire.tasks.module import BadModule
 
-__all__ = ["Answerer", "Resident", "not_resident"]
-
 Answerer = Callable[[bytes, Limits, Stop, Progress], RunResult]
 """Runs one call of a resident program."""
 

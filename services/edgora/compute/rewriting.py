@@ -9,18 +9,6 @@ from typing import Final
 
 from edgora.wire.tasks.module import Reader, Section, sections
 
-__all__ = [
-    "Sections",
-    "code_section",
-    "function_bodies",
-    "instructions",
-    "leb",
-    "read_locals",
-    "rewrite",
-    "sized",
-    "skip_vector_immediates",
-]
-
 _COMMON: Final = re.compile(
     rb"(?:[\x0c\x0d\x20-\x24\x41\x42]N|[\x0b\x1a\x1b\x45-\xc4]|[\x28-\x3e][\x00-\x3f]N|[\x02-\x04]\x40){1,4096}".replace(
         b"N", rb"[\x80-\xff]*[\x00-\x7f]"

@@ -9,8 +9,6 @@ import threading
 import time
 from collections.abc import Callable
 
-__all__ = ["run_time", "watched_run_time"]
-
 
 class _Collections:
     """Those of one thread."""

@@ -5,8 +5,6 @@ from collections.abc import Callable
 
 import wasmtime
 
-__all__ = ["Stop", "Stopped"]
-
 
 class Stopped(Exception):
     """The run was abandoned through its `Stop` handle."""

@@ -8,8 +8,6 @@ from typing import Final
 
 from edgora.compute.runtimes.classic.engine import assemble
 
-__all__ = ["INSTRUCTION_MIXES", "build_module"]
-
 _UNROLL: Final = 64
 """How many times a loop body repeats its slow instruction."""
 # Setup code that links cache lines in a pseudo-random cycle, so that following the links misses the cache.

@@ -8,8 +8,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from edgora.crypto.seal import Tampered
 
-__all__ = ["MessageSeal"]
-
 _IV_BYTES = 12
 
 

@@ -18,8 +18,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from edgora.crypto.seal import Tampered
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, chunk_count
 
-__all__ = ["KEY_BYTES", "FileCipher", "SealedBytes", "checksum"]
-
 KEY_BYTES = 32
 _NONCE_BYTES, _TAG_BYTES = 12, 16
 _CHECKER = AESGCM(bytes(KEY_BYTES))

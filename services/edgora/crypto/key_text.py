@@ -5,8 +5,6 @@ from typing import Final
 
 from edgora.wire.errors import Refused
 
-__all__ = ["parse_secret"]
-
 _HEX: Final = r"""["']?(?:0x)?([0-9a-f]{64})["']?"""
 _ALONE: Final = re.compile(rf"(?:\(\d+\) *)?{_HEX}[,;]?", re.IGNORECASE)
 """MetaMask shows it bare, and anvil after a number."""

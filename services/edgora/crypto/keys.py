@@ -16,8 +16,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 from edgora.wire.units import Digest
 
-__all__ = ["KEY_BITS", "BadKey", "SealingKey", "SealingPublicKey", "key_digest", "key_id", "parse_public_key"]
-
 KEY_BITS = 3072
 _MAX_BITS = 4096
 _MAX_SPKI_OCTETS = 1024  # 4096 bits need 550

@@ -30,8 +30,6 @@ from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import WireError
 
-__all__ = ["LinkKey", "LinkStatement", "SignedStatement", "anchor_pem", "certified_key", "check_statement"]
-
 _VALID_FROM = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
 _VALID_UNTIL = dt.datetime(9999, 12, 31, tzinfo=dt.UTC)
 

@@ -30,16 +30,6 @@ from edgora.wire.units import ZERO_ADDRESS
 Recover = Callable[[bytes, bytes], bytes]
 """(digest, signature) -> the signer's address, or ZERO_ADDRESS."""
 
-__all__ = [
-    "check_certificate",
-    "check_handover",
-    "check_receipt_proof",
-    "check_signatures",
-    "check_state_proof",
-    "check_state_proofs",
-    "check_tx_proof",
-]
-
 
 def check_signatures(
     certificate: Certificate | CheckpointCertificate,

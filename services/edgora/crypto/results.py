@@ -28,23 +28,6 @@ from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.market.transactions import Computed, HeldPart
 
-__all__ = [
-    "SealedOutput",
-    "is_reference",
-    "open_log",
-    "open_relayed_log",
-    "open_result",
-    "proof_of_run",
-    "referenced_file",
-    "result_key",
-    "result_secret",
-    "run_key",
-    "seal_log",
-    "seal_output",
-    "seal_result",
-    "travels_as_file",
-]
-
 _KEY_OCTETS = 32
 _IV_OCTETS = 12
 _REFERENCE_IV, _REFERENCE_TAG = b"edgora file\0", bytes(16)

@@ -39,33 +39,6 @@ from edgora.wire.errors import Refused, TooLarge, WireError
 from edgora.wire.rest import JweEnvelope, JweRecipient, JweRecipientHeader
 from edgora.wire.units import Digest
 
-__all__ = [
-    "MAX_RECIPIENTS",
-    "MAX_SEALED_OCTETS",
-    "ContentKey",
-    "Context",
-    "Entropy",
-    "Envelope",
-    "KeyMismatch",
-    "NotRecipient",
-    "Opened",
-    "Recipient",
-    "SealError",
-    "SharedKey",
-    "Tampered",
-    "WrongContext",
-    "open_sealed",
-    "open_with_key",
-    "reseal",
-    "reseal_with_key",
-    "resolve_content_key",
-    "result_digest",
-    "salted_digest",
-    "seal",
-    "unwrap",
-    "wrapped_key_for",
-]
-
 MAX_SEALED_OCTETS: Final = 16 * 1024 * 1024
 """The most bytes in an envelope. A larger result travels as a file (`crypto.results`)."""
 

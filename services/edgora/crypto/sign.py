@@ -16,7 +16,6 @@ from edgora.wire.units import ZERO_ADDRESS, Address
 with ignoring(message="builtin type (Swig|swig)"):
     import wallycore
 
-__all__ = ["HALF_ORDER", "SigningKey", "address_of", "public_key_of", "recover", "recover_public_key", "sign_digest"]
 
 HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
 """Half the order of the curve: the highest s that a signature may have."""

@@ -15,8 +15,6 @@ from edgora.wire.encoding.codec import decode_with, decoder, encode
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.snippets import HEADER, Snippets
 
-__all__ = ["apply_keystream", "open_snippets", "seal_snippets"]
-
 _BLOCK_BYTES = 16
 _FIRST_COUNTER = 2
 """GCM's counter for the first block of the plaintext."""

@@ -9,8 +9,6 @@ import os
 import re
 from typing import Final
 
-__all__ = ["adapted", "step_for_extra"]
-
 _PROFILES: Final = {
     "models": ("native", "models"),
     "native": ("native", "models"),

@@ -10,8 +10,6 @@ from typing import Any, TypeVar
 
 import msgspec
 
-__all__ = ["prepared"]
-
 Kind = TypeVar("Kind")
 
 _LOCK = threading.RLock()

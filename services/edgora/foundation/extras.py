@@ -6,8 +6,6 @@ import sys
 from edgora.foundation.container_advice import step_for_extra
 from edgora.foundation.systems import shell_line
 
-__all__ = ["install_command"]
-
 
 def install_command(extra: str) -> str:
     """Return the shell command that installs `extra` into the running Python environment, or into its container."""

@@ -16,7 +16,6 @@ from edgora.foundation.systems import IS_WINDOWS, when_not_in_use
 if not IS_WINDOWS:
     import fcntl
 
-__all__ = ["UNSUPPORTED", "atomic_file", "full_fsync_command", "sync", "sync_directory", "write_atomically"]
 
 UNSUPPORTED = frozenset((errno.EINVAL, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY))
 """The errors by which a file system says that it lacks a call."""

@@ -3,8 +3,6 @@
 import atexit
 import gc
 
-__all__ = ["collect_seldom"]
-
 _NEW_OBJECTS = 20_000
 
 

@@ -4,8 +4,6 @@ from collections.abc import Callable, Mapping
 from functools import wraps
 from typing import Any, ParamSpec, TypeVar
 
-__all__ = ["from_numpy", "takes_numpy"]
-
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
 

@@ -2,8 +2,6 @@
 
 from collections.abc import Callable
 
-__all__ = ["Pacer"]
-
 
 class Pacer:
     """A token bucket for bytes or any other amount, with a burst of one second. `now` is a monotonic clock in seconds."""

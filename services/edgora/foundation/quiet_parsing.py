@@ -5,8 +5,6 @@ from contextlib import AbstractContextManager
 
 from edgora.foundation.warning_filters import ignoring
 
-__all__ = ["QUIET_FILE", "parse_quietly", "quietly"]
-
 QUIET_FILE = "<source read by edgora>"
 
 

@@ -6,8 +6,6 @@ from typing import Any
 
 from edgora.foundation.systems import on_stop_signal
 
-__all__ = ["cancel_and_wait", "stop_on_signal", "until_first_ends", "until_interrupted", "wait_until_stopped"]
-
 
 def stop_on_signal() -> asyncio.Event:
     """Return an event that is set on SIGTERM or SIGINT."""

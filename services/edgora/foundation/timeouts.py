@@ -8,8 +8,6 @@ import asyncio
 from collections.abc import Awaitable
 from typing import TypeVar
 
-__all__ = ["MIN_BYTES_PER_S", "postpone", "retrieve_error", "shielded", "within"]
-
 T = TypeVar("T")
 MIN_BYTES_PER_S = 2 * 1024
 """The lowest rate that counts as moving, a quarter of a throttled phone's."""

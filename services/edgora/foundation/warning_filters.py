@@ -10,8 +10,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-__all__ = ["ignoring", "is_ours"]
-
 
 class _Filter(tuple[Any, ...]):
     """An entry of `warnings.filters`."""

@@ -2,8 +2,6 @@
 
 import unicodedata
 
-__all__ = ["format_bytes", "format_ms", "plain", "three_digits"]
-
 
 def plain(text: str) -> str:
     """Return a value that was copied from a page without its invisible characters, and with plain spaces."""

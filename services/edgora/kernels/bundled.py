@@ -10,19 +10,6 @@ from edgora.kernels.folder import KernelFolder
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.tasks.inputs import TaskInput
 
-__all__ = [
-    "Option",
-    "Options",
-    "demo_input",
-    "folder_of",
-    "from_kernel_output",
-    "parse_options",
-    "result_suffix",
-    "to_kernel_input",
-    "to_kernel_output",
-    "verify_output",
-]
-
 Option = str | int
 """The value of an option: an integer, or a string that holds one in decimal or 0x-hex."""
 

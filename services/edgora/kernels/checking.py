@@ -13,19 +13,6 @@ from edgora.kernels import Value
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "LCG_INCREMENT",
-    "LCG_MULTIPLIER",
-    "STEP_BUDGET",
-    "U64_MASK",
-    "Values",
-    "bytes_arg",
-    "int_arg",
-    "require_bounded",
-    "rng_for",
-    "sample_indices",
-]
-
 STEP_BUDGET: Final = 2_000_000
 """The budget of elementary steps for one check, about one second."""
 

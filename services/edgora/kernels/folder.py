@@ -9,8 +9,6 @@ from edgora.kernels.checking import Values
 from edgora.kernels.formats import Input, fields_from_json, fields_to_json
 from edgora.wire.errors import Refused
 
-__all__ = ["KernelFolder", "input_files"]
-
 
 def input_files(folder: Path) -> list[Path]:
     """Return the files in a task type's folder `inputs`, which simulated devices send."""

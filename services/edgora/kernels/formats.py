@@ -12,8 +12,6 @@ from edgora.kernels import Field
 from edgora.reading import text
 from edgora.wire.encoding.exact_json import MAX_EXACT
 
-__all__ = ["Input", "as_utf8", "fields_from_json", "fields_to_json", "parse_json", "seeded_bytes"]
-
 _T = TypeVar("_T")
 _STRUCT_FORMATS = {"u8": "B", "u32": "I", "u64": "Q", "bytes20": "20s", "bytes32": "32s"}
 

@@ -10,18 +10,6 @@ from edgora.kernels.formats import Input, seeded_bytes
 from edgora.kernels.images import MAX_TILED_SAMPLES, Raster, photo
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "SUFFIX",
-    "default_blur_radius",
-    "default_options",
-    "demo_picture",
-    "from_file",
-    "raster_input",
-    "read_input",
-    "rows_match",
-    "to_file",
-]
-
 SUFFIX = ".png"
 
 

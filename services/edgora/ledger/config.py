@@ -14,8 +14,6 @@ from edgora.wire.encoding.hashing import EMPTY_ROOT
 from edgora.wire.ledger.blocks import Header, max_faulty, quorum
 from edgora.wire.units import ZERO_ADDRESS, Address
 
-__all__ = ["LedgerConfig", "Params", "Recover", "Signer", "genesis_header", "params_of"]
-
 Recover = Callable[[bytes, bytes], bytes]
 """A function like `crypto.sign.recover`: (digest, signature) -> the signer's address, or the zero address."""
 

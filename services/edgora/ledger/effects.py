@@ -23,30 +23,6 @@ from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, Signe
 from edgora.wire.ledger.members import EpochRecord, Member
 from edgora.wire.ledger.restarts import Ticket
 
-__all__ = [
-    "ALL",
-    "Answer",
-    "Boot",
-    "ClientTx",
-    "ContractSeen",
-    "DurableState",
-    "Effects",
-    "Executed",
-    "Fault",
-    "Input",
-    "Recv",
-    "Restart",
-    "Send",
-    "SetTimer",
-    "SnapshotImage",
-    "TimerFired",
-    "Verified",
-    "Verify",
-    "ViewEntered",
-    "ViewLeft",
-    "VotingStatus",
-]
-
 ALL = -1
 """Destination: every other validator."""
 

@@ -20,8 +20,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.application import Application
 from edgora.wire.ledger.members import Handover
 
-__all__ = ["Replica"]
-
 
 def _on_status(replica: ReplicaState, peer: int, status: pbft.Status) -> None:
     if status.active and status.view == replica.view.view and replica.config.primary(status.view) == peer:

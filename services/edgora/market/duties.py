@@ -32,31 +32,6 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.units import ceil_div
 
-__all__ = [
-    "AuditDuty",
-    "RunDuty",
-    "SettlementDuty",
-    "abandoned_packs",
-    "advert_due",
-    "audits_owed",
-    "checks_owed",
-    "draw_due",
-    "forwards_owed",
-    "head_due",
-    "last_call_ms",
-    "likely_check",
-    "likely_checkers",
-    "likely_run",
-    "may_confirm",
-    "may_fetch_input",
-    "may_hold_result",
-    "may_serve_result",
-    "proposal_for",
-    "refundable_locks",
-    "runs_owed",
-    "settlement_duty",
-]
-
 IDLE_MS = 600_000
 """Validators keep reporting the chain's newest block, its head, for `margin_ms` after the last new task, and at most
 for this long. That only spares the next task a wait for their reports."""

@@ -12,8 +12,6 @@ from edgora.market.tasks.standing import why_last
 from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.market.transactions import Reason
 
-__all__ = ["hindrance", "why_last_now"]
-
 
 def hindrance(execution: Execution, server: Server, now_ms: int) -> Reason | None:
     """The weightiest reason, if any. `now_ms` is the reader's time, because that of an idle ledger stands still."""

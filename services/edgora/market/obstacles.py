@@ -17,8 +17,6 @@ from edgora.wire.market.events import Choice, RoundClosed
 from edgora.wire.market.short_calls import NEAR_DESIRED_MS
 from edgora.wire.market.transactions import LiveServer, OfferFlag, OpenTask, Reason, RoundInstance
 
-__all__ = ["with_causes"]
-
 
 def with_causes(execution: Execution, instance: RoundInstance, closed: RoundClosed) -> RoundClosed:
     """Return the event with a cause in each reason that the ledger leaves vague."""

@@ -28,8 +28,6 @@ from edgora.wire.market.transactions import ChainFact, MarketParams, Offer, Roun
 from edgora.wire.units import Digest
 from edgora.wire.versions import RuleSet
 
-__all__ = ["BatchView", "MarketView", "RoundView"]
-
 
 class RoundView(NamedTuple):
     """The open round."""

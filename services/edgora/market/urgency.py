@@ -7,8 +7,6 @@ from edgora.wire.ledger.blocks import MAX_ATTESTED_TXS
 from edgora.wire.market import events
 from edgora.wire.market.transactions import BatchSettled
 
-__all__ = ["MAX_DRAW_PATIENCE_MS", "is_seal_urgent", "next_timer_ms"]
-
 _ROUTINE = (
     events.AccountChanged,
     events.TaskOpened,

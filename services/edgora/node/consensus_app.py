@@ -45,8 +45,6 @@ from edgora.wire.errors import Broken, Refused
 from edgora.wire.ledger.application import Application
 from edgora.wire.ledger.members import Member
 
-__all__ = ["ConsensusConfig", "main", "read_config", "run"]
-
 _log = logging.getLogger(__name__)
 
 

@@ -59,19 +59,6 @@ from edgora.wire.tasks.packs import is_pack
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 from edgora.wire.units import Millis, ModuleDigest
 
-__all__ = [
-    "ActiveLie",
-    "EquivocatingLinks",
-    "FalseAllocations",
-    "FalseSeals",
-    "FalsifyingRunner",
-    "LieFile",
-    "SkewedClock",
-    "false_plans",
-    "parse_lie",
-    "set_clock_offset",
-]
-
 ActiveLie = Callable[[], Lie | None]
 """Returns the active lie, or None. It is called at every opportunity to lie."""
 

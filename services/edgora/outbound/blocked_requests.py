@@ -15,8 +15,6 @@ from weakref import WeakKeyDictionary
 
 import httpx2
 
-__all__ = ["BlockedRequests"]
-
 _WAKING_S = 0.5
 """The longest wait for a woken request to let go of its socket."""
 

@@ -18,18 +18,6 @@ from edgora.outbound.environment import Proxy, proxy_for, tls_context
 from edgora.wire.errors import Refused
 from edgora.wire.urls import ESCAPE_FIX, redact
 
-__all__ = [
-    "ENDLESS",
-    "MAX_REPLY_BYTES",
-    "AsyncTransport",
-    "ReplyTooLarge",
-    "Transport",
-    "async_http_client",
-    "describe",
-    "failure_name",
-    "http_client",
-]
-
 Pool = TypeVar("Pool", httpx2.HTTPTransport, httpx2.AsyncHTTPTransport)
 
 # In httpcore's own pieces of 64 KiB, one chunk of a file takes 16 trips through all its layers.

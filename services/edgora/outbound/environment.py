@@ -21,8 +21,6 @@ import httpx2
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url
 
-__all__ = ["CA_VARIABLES", "Proxy", "child_environment", "is_loopback", "proxy_for", "run_child", "tls_context"]
-
 CA_VARIABLES = ("SSL_CERT_FILE", "SSL_CERT_DIR", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 
 

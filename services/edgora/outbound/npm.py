@@ -7,8 +7,6 @@ from typing import Final
 from edgora.outbound.environment import CA_VARIABLES, child_environment, run_child
 from edgora.wire.errors import Unavailable
 
-__all__ = ["download_package"]
-
 _OPTIONS: Final = "--ignore-scripts --no-update-notifier --no-color --loglevel=error --fetch-retries=0"
 """Without a network, npm then gives up within seconds."""
 

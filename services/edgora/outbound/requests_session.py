@@ -10,8 +10,6 @@ from requests.adapters import BaseAdapter
 
 from edgora.outbound.clients import Transport, describe, http_client
 
-__all__ = ["requests_session"]
-
 
 def requests_session() -> requests.Session:
     """Return a session that reads each reply whole. Its `verify` and `cert`, if they name files, are honoured."""

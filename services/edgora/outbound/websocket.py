@@ -17,8 +17,6 @@ from edgora.outbound.clients import ENDLESS, failure_name
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.channels import MAX_MESSAGE_BYTES
 
-__all__ = ["Socket"]
-
 _HANDSHAKE_S = 5.0
 _BROKEN = (httpcore2.NetworkError, httpcore2.TimeoutException, OSError)
 

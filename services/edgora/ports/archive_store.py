@@ -4,8 +4,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-__all__ = ["ArchiveRecord", "ArchiveStore", "RecordKind"]
-
 
 class RecordKind(StrEnum):
     """A kind of record. Each kind has its own key space."""

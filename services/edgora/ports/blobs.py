@@ -4,8 +4,6 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
-__all__ = ["Blobs", "StorageArea", "Stored"]
-
 
 class StorageArea(StrEnum):
     """A kind of blob. Each kind has its own key space."""

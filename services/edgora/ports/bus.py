@@ -25,29 +25,6 @@ from edgora.wire.market.transactions import Allocation, Reason, RoundInstance
 from edgora.wire.market.votes import Preference
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
-__all__ = [
-    "DECISIONS_TOPIC",
-    "Answer",
-    "Bus",
-    "CrewReport",
-    "Delivery",
-    "GrantsAnswer",
-    "GrantsRequest",
-    "LongRoundRequest",
-    "PolicyNotice",
-    "Proposed",
-    "RoundRequest",
-    "Share",
-    "Shares",
-    "Skipped",
-    "answers_topic",
-    "crew_topic",
-    "grants_topic",
-    "policies_topic",
-    "rounds_topic",
-    "shares_topic",
-]
-
 DECISIONS_TOPIC = "decisions"
 """The topic on which allocators publish each `rest.Decision`, as JSON. Each node is a consumer group."""
 

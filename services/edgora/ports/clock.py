@@ -9,8 +9,6 @@ from typing import Protocol
 
 from edgora.wire.units import Millis
 
-__all__ = ["Alarm", "Clock"]
-
 
 class Alarm(Protocol):
     """A handle that cancels a scheduled call, such as `asyncio.TimerHandle`."""

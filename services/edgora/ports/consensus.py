@@ -16,20 +16,6 @@ from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.troubles import Trouble
 
-__all__ = [
-    "Admission",
-    "CheckpointView",
-    "Consensus",
-    "ConsensusCosts",
-    "ConsensusStatus",
-    "EvidenceView",
-    "PeerHandler",
-    "PhaseMark",
-    "Restartable",
-    "ViewStep",
-    "VoterView",
-]
-
 
 class Admission(msgspec.Struct, frozen=True):
     """Whether this node took a transaction into its pool. Admission does not promise execution (ledger.md 8)."""

@@ -23,8 +23,6 @@ import msgspec
 
 from edgora.wire.errors import Conflict, NotFound, Refused
 
-__all__ = ["Act", "FaultList", "FaultOrder", "Faults", "Lie", "NodeFault", "State", "allowed_order"]
-
 
 class State(StrEnum):
     UP = "up"

@@ -7,8 +7,6 @@ from typing import NamedTuple, Protocol
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.files import Manifest
 
-__all__ = ["ChunkStore", "FoundFile", "NotThere", "PeerApi"]
-
 
 class FoundFile(NamedTuple):
     manifest: Manifest

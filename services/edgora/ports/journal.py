@@ -5,8 +5,6 @@ The ledger does not hold this data. Only one writer, in one process, may use a j
 
 from typing import Protocol
 
-__all__ = ["Journal"]
-
 
 class Journal(Protocol):
     def get(self, key: str) -> bytes | None: ...

@@ -5,8 +5,6 @@ from typing import Protocol
 
 from edgora.wire.ledger.pbft import WalRecord
 
-__all__ = ["Log"]
-
 
 class Log(Protocol):
     """A write-ahead log. `append` is cheap; `flush` waits for the disk."""

@@ -17,8 +17,6 @@ from edgora.wire.tasks.module import ModuleInfo
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["Job", "Runner"]
-
 
 @dataclass(frozen=True, slots=True)
 class Job:

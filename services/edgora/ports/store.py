@@ -17,20 +17,6 @@ from edgora.wire.ledger.application import Writes
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Kind, Receipt
 from edgora.wire.market.events import AdvertFiled, Event
 
-__all__ = [
-    "EVENTS_PER_BLOCK",
-    "HISTORY_BYTES",
-    "BlockReader",
-    "BlockStore",
-    "Changes",
-    "PastBlock",
-    "StoredBlock",
-    "StoredEvent",
-    "Unrepairable",
-    "history_shares",
-    "only_renews_adverts",
-]
-
 EVENTS_PER_BLOCK = 65_536
 """The most events in one block, and so the number of event ids that each height reserves."""
 HISTORY_BYTES = 2 * 2**30

@@ -35,8 +35,6 @@ from typing import Final, Protocol
 
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["NO_TRACING", "PARENT", "Attribute", "Span", "Stage", "Tracing", "parent_id", "span_id", "trace_id"]
-
 Attribute = str | int | bool
 
 

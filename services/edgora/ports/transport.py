@@ -15,8 +15,6 @@ from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import MAX_FRAME, TrafficClass
 
-__all__ = ["MAX_ANSWER", "LinkView", "Receiver", "Registration", "Transport"]
-
 MAX_ANSWER = MAX_FRAME - 16
 """The maximum size of a request or an answer in bytes: the frame limit minus space for a header."""
 

@@ -5,8 +5,6 @@ from typing import Protocol, TypeVar
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["IN_PROCESS", "MAX_ATTEMPTS", "PieceLost", "Workers"]
-
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 

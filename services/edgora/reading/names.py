@@ -5,8 +5,6 @@ import unicodedata
 
 from edgora.wire.errors import Refused
 
-__all__ = ["check_spellings", "name_key"]
-
 _WHOLE_NUMBER = re.compile(r"\+?0*(\d+)([.,]0{1,2})?")
 
 

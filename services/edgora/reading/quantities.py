@@ -8,8 +8,6 @@ from edgora.foundation.wording import plain
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import parse_decimal
 
-__all__ = ["BYTES", "SECONDS", "Units", "parse_quantity"]
-
 Units = Mapping[str, int | Fraction]
 
 _POWERS = {"": 1} | {

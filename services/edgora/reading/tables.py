@@ -26,8 +26,6 @@ from edgora.reading.user_files import open_text
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.numerals import decimal_marks, readings, to_float
 
-__all__ = ["ARCHIVES", "HEAD_LINES", "HeadLine", "Row", "Table", "read_whole"]
-
 Row = tuple[int, list[str]]
 """The number of its line, and a cell for each heading, without the spaces around it."""
 

@@ -15,8 +15,6 @@ from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.large_json import MAX_DEPTH, check_json_depth, too_deep
 from edgora.wire.errors import Refused
 
-__all__ = ["as_utf8", "decode_text", "find_encoding", "parse_json", "parse_toml", "plain_utf8", "with_line_number"]
-
 T = TypeVar("T")
 
 _ENCODINGS: Final = ("ascii", "utf_8", "utf_16", "utf_32", "cp1252")

@@ -7,8 +7,6 @@ from datetime import UTC, datetime
 
 from edgora.wire.numerals import to_float
 
-__all__ = ["CLOCK", "DAY_S", "TIME_FIX", "after_midnights", "parse_time", "plain_seconds"]
-
 CLOCK = re.compile(r"(\d{1,2}):(\d\d)(?::(\d\d(?:[.,]\d+)?))?")
 DAY_S = 86_400
 TIME_FIX = "write seconds, 14:30:05 or 2024-05-17 14:30:05"

@@ -11,8 +11,6 @@ from edgora.foundation.wording import format_bytes
 from edgora.reading.text import decode_text, find_encoding, plain_utf8
 from edgora.wire.errors import Refused, TooLarge
 
-__all__ = ["SMALL_FILE_BYTES", "denial_fix", "open_text", "read_file", "read_stream", "read_text"]
-
 SMALL_FILE_BYTES: Final = 2**20
 """The limit for keys, settings and documents of members. The largest of them, a genesis of 64 servers, has a tenth."""
 _PIECE_BYTES: Final = 2**20

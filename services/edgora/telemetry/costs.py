@@ -20,8 +20,6 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 from edgora.ports.consensus import ConsensusCosts
 from edgora.wire.ledger.pbft import Message
 
-__all__ = ["CPU", "MEMORY", "MESSAGES", "MESSAGE_TYPES", "RECEIVED", "SENT", "CostCollector", "Traffic"]
-
 CPU = "process_cpu_seconds_total"
 MEMORY = "process_resident_memory_bytes"
 SENT = "process_network_transmit_bytes_total"

@@ -13,8 +13,6 @@ import time
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
 
-__all__ = ["JsonFormatter", "configure", "explain_warnings"]
-
 _STANDARD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 _MAX_VALUE_CHARS = 200
 

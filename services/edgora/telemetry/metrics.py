@@ -22,8 +22,6 @@ from edgora.wire.market import events as market_events
 from edgora.wire.market.transactions import ResultCode, TaskState, code_name
 from edgora.wire.reasons import CONSENSUS_WAITS
 
-__all__ = ["NodeMetrics"]
-
 _STAGE_BUCKETS_S = (0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800)
 _WORK_BUCKETS_S = (*(round(0.001 * 1.25**i, 6) for i in range(45)), 30, 60, 120, 300, 600, 1800)
 """Up to 18 s each bucket is 25% above the previous one, so that percentiles are accurate to about 10%."""

@@ -10,8 +10,6 @@ from edgora.telemetry.tracing import STALE_MS
 from edgora.wire.market import events
 from edgora.wire.market.transactions import ResultCode, TaskState
 
-__all__ = ["TaskLog"]
-
 _log = logging.getLogger("edgora.task")
 _MAX_TRACKED = 20_000
 """The maximum number of tasks that are tracked at once. Beyond it, the oldest task is dropped."""

@@ -30,7 +30,6 @@ from edgora.wire.urls import shown_url
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import ReadableSpan, SpanProcessor
 
-__all__ = ["Exporter", "LedgerSpans", "TraceSettings", "client_span", "from_environment", "open_tracing"]
 
 _log = logging.getLogger("edgora.trace")
 _TRACE_KINDS: Final = ("off", "otlp", "file")

@@ -8,8 +8,6 @@ from starlette.types import Receive
 
 from edgora.wire.errors import Refused
 
-__all__ = ["unless_disconnected"]
-
 T = TypeVar("T")
 
 

@@ -2,8 +2,6 @@
 
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_EVENT_ID", "SSE_MEDIA_TYPE", "event_frame", "resume_from"]
-
 SSE_MEDIA_TYPE = "text/event-stream"
 MAX_EVENT_ID = 2**62
 _MAX_ID_DIGITS = len(str(MAX_EVENT_ID))

@@ -9,8 +9,6 @@ from collections.abc import Sequence
 from starlette.routing import BaseRoute, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-__all__ = ["HttpMethodsMiddleware"]
-
 
 class HttpMethodsMiddleware:
     """The innermost ASGI middleware, directly in front of the routes."""

@@ -7,8 +7,6 @@ from fastapi.routing import APIRoute
 
 from edgora.wire.errors import Refused
 
-__all__ = ["KNOWN_QUERY", "refuse_unknown_query"]
-
 
 async def refuse_unknown_query(request: Request) -> None:
     if not request.scope["query_string"]:

@@ -17,18 +17,6 @@ from edgora.wire.errors import Forbidden, Refused
 from edgora.wire.problems import problem_from_error
 from edgora.wire.urls import is_loopback
 
-__all__ = [
-    "NAMES_FIX",
-    "NAMES_VARIABLE",
-    "ORIGINS_VARIABLE",
-    "OwnHosts",
-    "OwnHostsMiddleware",
-    "named_origins",
-    "parse_origins",
-    "problem_body",
-    "stated_origins",
-]
-
 NAMES_VARIABLE = "EDGORA_HOST_NAMES"
 NAMES_FIX = f"call 127.0.0.1, or start it with that name in {NAMES_VARIABLE}"
 ORIGINS_VARIABLE = "EDGORA_CORS_ORIGINS"

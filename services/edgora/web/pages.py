@@ -6,8 +6,6 @@ from itertools import islice
 from operator import itemgetter
 from typing import Final, TypeVar
 
-__all__ = ["MAX_PAGE", "PAGE", "page", "page_if_asked"]
-
 T = TypeVar("T")
 
 PAGE = 50

@@ -7,8 +7,6 @@ from fastapi import Header, Path, Query
 from edgora.web.pages import MAX_PAGE, PAGE
 from edgora.wire.rest import Hex20
 
-__all__ = ["Address", "Cursor", "Hash", "Height", "IdempotencyKey", "Limit", "OptionalLimit", "PaperName", "TimeoutMs"]
-
 MAX_TIMEOUT_MS = 60_000
 Hash = Annotated[str, Path(pattern="^0x[0-9a-f]{64}$", description="32 bytes, 0x-hex")]
 Address = Annotated[Hex20, Path(description="20 bytes, 0x-hex, in one case or as wallets print it (EIP-55)")]

@@ -22,19 +22,6 @@ from edgora.wire.problems import problem_from_error
 from edgora.wire.rest import Problem
 from edgora.wire.rest.shapes import WrongChecksum
 
-__all__ = [
-    "PROBLEM_JSON",
-    "SlowBody",
-    "WrongMethod",
-    "error_response",
-    "errors",
-    "extra_response",
-    "from_validation",
-    "install",
-    "problem",
-    "problem_response",
-]
-
 PROBLEM_JSON = "application/problem+json"
 _log = logging.getLogger("edgora.api")
 _encoder = msgspec.json.Encoder()

@@ -13,8 +13,6 @@ from edgora.wire.errors import WireError
 from edgora.wire.troubles import Trouble
 from edgora.wire.units import shown_price
 
-__all__ = ["NOT_EXECUTED", "Code", "LedgerCode", "code_name", "refusal_numbers", "refusal_sentence", "refusal_trouble"]
-
 
 class _ReceiptCode(IntEnum):
     """A code with templates for its cause and its fix. The receipt's numbers fill {0}, {1} and so on."""

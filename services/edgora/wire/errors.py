@@ -37,35 +37,6 @@ from typing import Any, ClassVar
 
 from edgora.wire.urls import redact
 
-__all__ = [
-    "BadSignature",
-    "Broken",
-    "Conflict",
-    "DepositShort",
-    "DoesNotFit",
-    "EdgoraError",
-    "Forbidden",
-    "NoAnswer",
-    "NoLiveRuntime",
-    "NoQuorum",
-    "NoRoute",
-    "NoRuntime",
-    "NoServers",
-    "NoSource",
-    "NoSpace",
-    "NotANode",
-    "NotFound",
-    "OldRules",
-    "OverBudget",
-    "Refused",
-    "RuleRefused",
-    "TooLarge",
-    "TooMany",
-    "Unavailable",
-    "Unknown",
-    "WireError",
-]
-
 
 class EdgoraError(Exception):
     """The base class of the errors in this module.

@@ -7,8 +7,6 @@ from decimal import Decimal
 
 from edgora.wire.errors import Refused
 
-__all__ = ["decimal_marks", "parse_decimal", "readings", "to_float"]
-
 _FORMS = {
     point: rf"[-+]?(?=[.,]?\d)(?:\d*|[1-9]\d{{0,2}}(?P<{name}>[{group} _'\u2019\u00a0\u202f])\d{{3}}(?:(?P={name})\d{{3}})*)"
     rf"(?:[{point}]\d+)?(?:[eE][-+]?\d+)?"

@@ -24,15 +24,6 @@ from edgora.wire.errors import (
 )
 from edgora.wire.rest import Problem
 
-__all__ = [
-    "error_from_problem",
-    "error_from_response",
-    "is_from_stranger",
-    "or_no_route",
-    "problem_from_error",
-    "proxy_refusal",
-]
-
 _ERROR_CLASSES: dict[str, type[EdgoraError]] = {
     kind.code: kind for kind in (WireError, BadSignature, Forbidden, TooLarge, NotFound, Conflict, NoSpace, Unknown)
 }

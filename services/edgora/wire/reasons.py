@@ -13,21 +13,6 @@ from edgora.wire.market.transactions import Reason
 from edgora.wire.troubles import Trouble
 from edgora.wire.units import shown_price
 
-__all__ = [
-    "CAUSE_SENTENCES",
-    "CONSENSUS_WAITS",
-    "HINDRANCE_SENTENCES",
-    "NODE_REASON_CODES",
-    "SENTENCES",
-    "SKIPPED_SENTENCES",
-    "STANDING_SENTENCES",
-    "ConsensusWait",
-    "reason_sentence",
-    "reason_trouble",
-    "skipped_sentence",
-    "worth_numbers",
-]
-
 
 class ConsensusWait(NamedTuple):
     """A reason why consensus is waiting: its keyword in /v1/status, and a sentence template with named fields."""

@@ -2,8 +2,6 @@
 
 from dataclasses import dataclass
 
-__all__ = ["Trouble", "text_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class Trouble:

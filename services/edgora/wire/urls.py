@@ -9,20 +9,6 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import unquote
 
-__all__ = [
-    "ESCAPE_FIX",
-    "HIDDEN",
-    "LOCAL_NODES",
-    "NOT_A_NODE_FIX",
-    "base_url",
-    "is_loopback",
-    "redact",
-    "shown_url",
-    "split_urls",
-    "with_scheme",
-    "without_userinfo",
-]
-
 LOCAL_NODES: Final = tuple(f"http://127.0.0.1:{port}" for port in (8100, 8110, 8120, 8130))
 """The node URLs of `edgora up`, `edgora demo --serve` and Docker Compose."""
 NOT_A_NODE_FIX: Final = (

@@ -13,17 +13,6 @@ from edgora.wire.errors import OldRules, Refused
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.troubles import Trouble
 
-__all__ = [
-    "NEWEST_VERSION",
-    "VERSIONS",
-    "WORKING_VERSION",
-    "RuleSet",
-    "check_version",
-    "check_working",
-    "rules_of",
-    "rules_trouble",
-]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RuleSet:

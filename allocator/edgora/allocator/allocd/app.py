@@ -29,8 +29,6 @@ from edgora.allocator.fleet.plan_messages import PlanRequest, RadioPlan, read_re
 from edgora.ports.bus import Answer, Proposed
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_REQUEST_OCTETS", "Metrics", "create_app"]
-
 MAX_REQUEST_OCTETS = 1_048_576
 """Maximum size of a plan request in bytes: about four times the size for 256 UEs and 64 servers."""
 _USER = {

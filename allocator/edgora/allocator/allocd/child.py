@@ -22,8 +22,6 @@ from typing import Any, BinaryIO, Self, TypeVar
 from edgora.foundation.gc_at_start import collect_seldom
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["ChildDied", "ChildProcess", "send_to_parent", "serve"]
-
 T = TypeVar("T")
 _LENGTH = struct.Struct(">Q")
 

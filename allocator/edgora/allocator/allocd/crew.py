@@ -12,8 +12,6 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
 from edgora.wire.market.votes import Preference
 
-__all__ = ["Assignment", "Crew"]
-
 _log = logging.getLogger(__name__)
 _GROUP = "crew"
 _RETRY_S, _RESTART_S = 0.5, 30.0

@@ -30,8 +30,6 @@ from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
-__all__ = ["WARM_UP_ROUND", "Engine", "ProcessEngine", "ThreadEngine"]
-
 T = TypeVar("T")
 Round = RoundInstance | GrantsInstance
 PolicyAnswer = Allocation | GrantsPayload | Reason

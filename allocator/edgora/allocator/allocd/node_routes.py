@@ -20,8 +20,6 @@ from edgora.web.parameters import Cursor, Hash, OptionalLimit, PaperName
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable
 
-__all__ = ["node_router"]
-
 _TIMEOUT_S = 5.0
 _MAX_TEXT = 300
 

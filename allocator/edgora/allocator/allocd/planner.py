@@ -21,8 +21,6 @@ from edgora.ports.bus import DECISIONS_TOPIC, Bus, Share, Shares, shares_topic
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, TooMany, Unavailable
 
-__all__ = ["PlanProcess", "Planner", "Solve", "solve_in_child", "solve_in_thread"]
-
 Solve = Callable[[PlanRequest], Awaitable[RadioPlan]]
 
 GRACE_S = 10.0

@@ -42,8 +42,6 @@ from edgora.allocator.baas.training import Learner, Memory, PaperOptions, Step
 from edgora.allocator.formats.arrays import Count, Discount, Floats, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, Weights, initial_weights, with_prefix
 
-__all__ = ["Arguments", "DeepQ", "network", "policy_header", "train"]
-
 Width = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 
 

@@ -50,8 +50,6 @@ from edgora.allocator.learn.torch_training import (
 from edgora.allocator.learn.training import CheckpointArrays, LinearSchedule, Loop, TrainingState
 from edgora.wire.errors import Refused
 
-__all__ = ["Options", "Policy", "QNetwork", "train"]
-
 ALGORITHMS = ("ddqn", "dqn", "ddqn-no-alloc", "ddqn-no-select", "dqn-no-alloc", "dqn-no-select")
 OUT = Path("runs", Path(__file__).stem)
 """Where the script trains by default, and where `Policy` looks."""

@@ -42,8 +42,6 @@ from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = ["ID", "BaaSEnv", "BaaSVectorEnv"]
-
 ID = "edgora/BaaS-v0"
 
 Observation = dict[str, Floats]

@@ -25,8 +25,6 @@ from edgora.allocator.baas.solvers import split_power
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
 from edgora.allocator.formats.arrays import Bools, Floats
 
-__all__ = ["BaaSFlatEnv"]
-
 _MIN_WORTH_SCALE = 1e-9
 """Lower limit, in token, on the divisor that normalises worths. It applies when no pair has a positive worth."""
 

@@ -19,8 +19,6 @@ from edgora.allocator.baas.policies import SOLVERS, Policy, load_policy
 from edgora.allocator.goals.measured import Measured, Note, cpu_timed, goal_result
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 
-__all__ = ["measure"]
-
 _SMALL = Params()  # 20 x 10
 _MEDIUM = Params(U=100)
 _LARGE = Params(U=1000, M=100)

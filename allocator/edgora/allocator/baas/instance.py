@@ -61,21 +61,6 @@ from edgora.allocator.radio import PowerLaw, shannon
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "Batch",
-    "DrawSettings",
-    "Drawn",
-    "Instance",
-    "Layout",
-    "Source",
-    "Stream",
-    "Streams",
-    "draw",
-    "dump",
-    "load",
-    "of_slots",
-]
-
 
 class Layout(NamedTuple):
     """The values that stay fixed during an episode."""

@@ -34,8 +34,6 @@ from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer,
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = ["LEARNING", "METRICS", "REPLAYS", "SCORE_SEEDS", "BaasLearning", "Rollout", "Scale", "play", "score_scale"]
-
 SCORE_SEEDS = range(2000, 2064)
 """The seeds on which `goals.py` scores policies, usually for 200 slots. Each draws one layout of servers and UEs."""
 REPLAYS = 10

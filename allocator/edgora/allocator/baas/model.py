@@ -33,36 +33,6 @@ from edgora.allocator.formats.arrays import (
 from edgora.allocator.formats.files import checked_number, read_settings
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "IDLE",
-    "LEVELS",
-    "MAX_PAIRS",
-    "PAPER_SPEED",
-    "P_MAX",
-    "P_MEAN",
-    "P_MIN",
-    "SIDE_M",
-    "SLOT_ARRAYS",
-    "Choice",
-    "Params",
-    "Profile",
-    "SlotResult",
-    "Slots",
-    "caps",
-    "check",
-    "drop_duplicates",
-    "fill_idle",
-    "grant",
-    "grant_all",
-    "latency",
-    "mining_value",
-    "play_slot",
-    "read_params",
-    "reputation",
-    "split",
-    "worth",
-]
-
 Profile = Literal["paper", "hetero", "wired"]
 
 P_MIN = 20.0

@@ -33,8 +33,6 @@ from edgora.allocator.formats.arrays import Count, Positive
 from edgora.allocator.learn.network import Arrays, TrainableNetwork, initial_weights, with_prefix
 from edgora.allocator.learn.replay import Replay
 
-__all__ = ["Arguments", "PairQ", "train"]
-
 LABEL_SCALES = np.array([1.0, 5.0], np.float32)
 """Divisors for the labels worth and latency, so that both have a similar weight in the loss."""
 

@@ -39,43 +39,6 @@ from edgora.allocator.solvers import SolverOptions
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "ACTIONS",
-    "BLOCK_FEATURES",
-    "LEARNERS",
-    "PAIR_FEATURES",
-    "SOLVERS",
-    "STATES",
-    "WEIGHTS",
-    "ConstantSolver",
-    "ExactSolver",
-    "FlatPolicy",
-    "GaSolver",
-    "GreedySolver",
-    "LearnedPolicy",
-    "LearnedSolver",
-    "PairPolicy",
-    "Policy",
-    "PricedSolver",
-    "RandomSolver",
-    "Solver",
-    "TablePolicy",
-    "block_features",
-    "flat_features",
-    "flat_input_size",
-    "from_first_format",
-    "greedy_heads",
-    "load_policy",
-    "network_heads",
-    "network_inputs",
-    "network_sizes",
-    "pair_features",
-    "require_full_obs",
-    "table_choice",
-    "table_states",
-]
-
-
 PAIR_FEATURES = 7
 """Number of features in `pair_features`."""
 BLOCK_FEATURES = 2

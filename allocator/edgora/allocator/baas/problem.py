@@ -22,8 +22,6 @@ from edgora.allocator.formats.files import write_trace_arrays
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.solvers import Found, Search, Status, Traced, TracedProblem, plan_and_bound
 
-__all__ = ["BAAS", "BaasProblem", "UserPolicy", "write_trace"]
-
 
 @dataclass(frozen=True, slots=True)
 class UserPolicy:

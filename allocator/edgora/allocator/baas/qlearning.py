@@ -27,8 +27,6 @@ from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import Discount, Floats, Share
 from edgora.allocator.learn.network import Arrays
 
-__all__ = ["Arguments", "TableQ", "train"]
-
 
 class Arguments(PaperOptions, frozen=True):
     alpha: Share = 0.1

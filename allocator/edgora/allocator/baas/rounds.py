@@ -50,9 +50,6 @@ from edgora.allocator.table import REJECTED, Plan
 from edgora.wire.errors import Refused
 from edgora.wire.market.work import PPM, GrantsInstance
 
-__all__ = ["BAAS_ROUNDS", "PREFIX", "BaasRounds", "powers", "slot_of", "work_round_slot"]
-
-
 PREFIX = "baas:"
 
 _TRAINING_MEANS = (26.4, 24.0, 5.0)

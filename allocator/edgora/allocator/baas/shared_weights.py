@@ -9,8 +9,6 @@ import numpy as np
 from edgora.allocator.baas.model import LEVELS, Params
 from edgora.allocator.formats.arrays import Floats32
 
-__all__ = ["join_heads", "row_size", "server_rows", "split_gradient"]
-
 
 def row_size(params: Params) -> int:
     """Return the number of inputs for one server."""

@@ -17,8 +17,6 @@ from edgora.allocator.live import LiveRound
 from edgora.allocator.table import Plan
 from edgora.wire.errors import Refused
 
-__all__ = ["PaddedPolicy", "SmallPolicy"]
-
 
 @dataclass(frozen=True, slots=True)
 class SmallPolicy:

@@ -40,22 +40,6 @@ from edgora.allocator.baas.model import (
 from edgora.allocator.baas.view import View
 from edgora.allocator.formats.arrays import Floats, Ints
 
-__all__ = [
-    "Constant",
-    "Exact",
-    "Genetic",
-    "Greedy",
-    "Random",
-    "best_choice",
-    "epsilon_greedy",
-    "match_pairs",
-    "matching",
-    "optimum",
-    "random_matching",
-    "reward_bound",
-    "split_power",
-]
-
 
 def matching(worth: NDArray[np.floating]) -> Ints:
     """Return the maximum-weight matching for `worth` (U,M), as the UE of each server (M,).

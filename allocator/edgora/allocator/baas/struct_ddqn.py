@@ -42,8 +42,6 @@ from edgora.allocator.baas.training import HiddenUnits, Learner, Memory, Step, T
 from edgora.allocator.formats.arrays import Count, Floats, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, Perceptron, initial_weights, with_prefix
 
-__all__ = ["Arguments", "StructQ", "train"]
-
 
 class Arguments(TrainingOptions, frozen=True):
     slots: Count = 5_000

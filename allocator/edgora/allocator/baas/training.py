@@ -24,18 +24,6 @@ from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Agent, CheckpointArrays, LinearSchedule, Run, train_agent
 
-__all__ = [
-    "HiddenUnits",
-    "Learner",
-    "Memory",
-    "PaperOptions",
-    "Step",
-    "TrainingOptions",
-    "Transitions",
-    "implied_settings",
-    "train",
-]
-
 HiddenUnits = Annotated[int, msgspec.Meta(ge=0, le=256)]
 """The width of a hidden layer, as an option."""
 

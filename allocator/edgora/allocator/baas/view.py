@@ -17,8 +17,6 @@ from numpy.typing import NDArray
 from edgora.allocator.baas.model import IDLE, Choice, Slots
 from edgora.allocator.formats.arrays import Ints
 
-__all__ = ["Order", "Seen", "View"]
-
 Order = Literal["sorted", "drawn"]
 """`sorted` lists the smallest demand or the fastest server first. `drawn` keeps the order of the instance."""
 

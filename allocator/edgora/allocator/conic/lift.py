@@ -50,8 +50,6 @@ from edgora.allocator.conic.program import check_memory
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_FULL_ORDER", "Kind", "Lift", "LiftSolution", "Tight", "check_lift_size", "needs_border"]
-
 cp: Any = cvxpy  # partly typed
 
 Kind = Literal["blocks", "full"]

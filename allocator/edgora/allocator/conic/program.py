@@ -23,22 +23,6 @@ from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.solvers import Search
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = [
-    "SOLVERS",
-    "ConvexProgram",
-    "ProgramError",
-    "ProgramFailed",
-    "ProgramInfeasible",
-    "ProgramUnbounded",
-    "SolveResult",
-    "Solver",
-    "Step",
-    "check_memory",
-    "require_solver",
-    "speedup",
-    "time_limit_of",
-]
-
 Solver = Literal["clarabel", "scs", "mosek"]
 SOLVERS: tuple[Solver, ...] = ("clarabel", "scs", "mosek")
 

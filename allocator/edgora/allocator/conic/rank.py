@@ -28,8 +28,6 @@ from edgora.allocator.conic.lift import LiftSolution
 from edgora.allocator.conic.program import ProgramError, SolveResult
 from edgora.allocator.formats.arrays import Floats
 
-__all__ = ["Ended", "RankIterations", "alternate", "leading", "rank_gap", "rank_penalty"]
-
 Ended = Literal["rank one", "still", "rounds", "cut off"]
 """Why the iterations ended: the gap closed, the gap stopped changing, the limit was reached, or they were stopped."""
 

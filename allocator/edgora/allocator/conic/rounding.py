@@ -13,8 +13,6 @@ from scipy.optimize import Bounds, LinearConstraint, linear_sum_assignment, milp
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.table import associate_greedily
 
-__all__ = ["greedy", "hungarian", "largest", "nearest", "random", "rank_one", "users_per_server"]
-
 Servers = Ints
 
 _MOST_SQUARE_USERS = 1_000

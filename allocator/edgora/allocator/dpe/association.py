@@ -33,23 +33,6 @@ from edgora.allocator.dpe.model import Model
 from edgora.allocator.formats.arrays import Count, Floats, Ints, StrictStruct
 from edgora.allocator.solvers import Search
 
-__all__ = [
-    "AssociationResult",
-    "Gains",
-    "Rank",
-    "Relaxation",
-    "Rounding",
-    "Shares",
-    "StepOptions",
-    "Weights",
-    "associate",
-    "clip_shares",
-    "gains",
-    "nominal_shares",
-    "relaxation",
-    "rounded",
-]
-
 cp: Any = cvxpy  # partly typed
 
 Rank = Literal["keep", "drop"]

@@ -30,8 +30,6 @@ from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, WORTH, newton_r
 from edgora.allocator.dpe.pairs import ETA, G_STAR, TAU, C, Pairs, log_snr_at
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["GroupOptima", "Groups", "ResourceOptimum", "decision", "optimise_resources", "solve_groups"]
-
 TOLERANCE = 1e-9
 """The iteration stops after a step that began with every member's relative KKT residual at most this."""
 MAX_STEPS = 50

@@ -31,8 +31,6 @@ from edgora.allocator.dpe.newton import GAIN_2, GAIN_B, TAKEN_B, TAKEN_F, WORTH,
 from edgora.allocator.dpe.pairs import ETA, G_STAR, Pairs, log_snr_at
 from edgora.allocator.formats.arrays import Floats, Ints
 
-__all__ = ["Evaluation", "LagrangianDual", "minimise_dual"]
-
 _TEMPERATURES = (0.03, 0.0075, 0.002, 0.001, 0.0005)
 """The temperature of each stage, relative to the mean value of a pair."""
 _STEPS_PER_STAGE = 10

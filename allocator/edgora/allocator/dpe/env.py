@@ -13,8 +13,6 @@ from edgora.allocator.dpe.model import Decision, Instance
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 from edgora.allocator.formats.arrays import Ints
 
-__all__ = ["DpeEnv"]
-
 
 class DpeEnv(AssociationEnv):
     draw = staticmethod(draw)

@@ -35,8 +35,6 @@ from edgora.allocator.dpe.model import Decision, Model
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.solvers import Search
 
-__all__ = ["ResourceResult", "allocate", "fit_budgets", "program"]
-
 cp: Any = cvxpy  # partly typed
 
 _START_POWER = 0.9

@@ -27,8 +27,6 @@ from edgora.allocator.dpe.continuous import optimise_resources
 from edgora.allocator.dpe.pairs import Pairs
 from edgora.allocator.goals.measured import Measured, Note, cpu_timed, goal_result
 
-__all__ = ["measure"]
-
 Size = tuple[int, int]
 
 _SIZES: Sequence[Size] = ((10, 2), (20, 3), (30, 4))

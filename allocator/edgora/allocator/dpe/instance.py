@@ -21,8 +21,6 @@ from edgora.allocator.radio import LogDistance, RayleighFading, distances, unifo
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "draw", "dump", "load", "make_instance"]
-
 MAX_PAIRS = 1_000_000
 """Limit on N * M. A larger instance is refused, so that it cannot exhaust memory."""
 

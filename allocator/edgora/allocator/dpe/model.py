@@ -24,8 +24,6 @@ import numpy as np
 from edgora.allocator.decisions import audit_constraints, balanced_association, sharer_counts, slack_to_limit
 from edgora.allocator.formats.arrays import Count, Decibels, Floats, Ints, NotNegative, Positive, StrictStruct
 
-__all__ = ["TOLERANCE", "Audit", "Decision", "DrawSettings", "Gamma", "Instance", "Model", "Terms", "cpu_split"]
-
 Gamma = Literal["gamma0", "half"] | Annotated[float, msgspec.Meta(gt=0, lt=1)]
 """The option that sets the fraction of a server's CPU for data, not blocks. `gamma0` minimises delay."""
 

@@ -47,20 +47,6 @@ from edgora.allocator.dpe.pairs import (
 )
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = [
-    "ARRAYS",
-    "GAIN_2",
-    "GAIN_B",
-    "RESIDUAL",
-    "ROWS",
-    "SUMS",
-    "TAKEN_B",
-    "TAKEN_F",
-    "WORTH",
-    "loops",
-    "newton_routines",
-]
-
 # The rows of the output of `probe`.
 TAKEN_B = 0
 """The bandwidth b."""

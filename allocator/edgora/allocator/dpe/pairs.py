@@ -37,31 +37,6 @@ import numpy as np
 from edgora.allocator.dpe.model import Model
 from edgora.allocator.formats.arrays import Floats
 
-__all__ = [
-    "CAP_A",
-    "CAP_B",
-    "ETA",
-    "ETA_B",
-    "ETA_S",
-    "FREE_A",
-    "FREE_B",
-    "G_STAR",
-    "KAPPA",
-    "LEAST_CLOCK",
-    "L_CAP",
-    "L_LEAST",
-    "L_MOST",
-    "TAU",
-    "C",
-    "Kernels",
-    "Pairs",
-    "Transmission",
-    "any_true",
-    "choose",
-    "log_snr_at",
-    "transmission_cost",
-]
-
 _LN2 = math.log(2.0)
 _HUGE = 1e300
 """A substitute for an infinite CPU frequency that keeps products finite."""

@@ -5,8 +5,6 @@ Sizes are (users, servers). The printed rows are (users, servers, seconds) of DA
 
 from edgora.allocator.papers import Demo, GrowthBenchmark, Paper
 
-__all__ = ["PAPER"]
-
 PAPER = Paper(
     problem="edgora.allocator.dpe.problem:DPE",
     plans="edgora.allocator.dpe.plans:DPE_PLANS",

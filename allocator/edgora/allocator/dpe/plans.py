@@ -17,8 +17,6 @@ from edgora.allocator.fleet.measured_objective import TaskMeans
 from edgora.allocator.fleet.plan_arrays import PlanArrays
 from edgora.allocator.fleet.plan_messages import PlanRequest
 
-__all__ = ["DPE_PLANS", "DpePlans"]
-
 
 class DpePlans:
     """Implements `radio_plan.PlanConverter`."""

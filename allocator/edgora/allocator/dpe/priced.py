@@ -31,8 +31,6 @@ from edgora.allocator.dpe.pairs import Pairs
 from edgora.allocator.formats.arrays import Count, Floats, Ints, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 
-__all__ = ["AssociationEnumerator", "AssociationValue", "GroupCache", "Priced"]
-
 _FAST_ASSOCIATIONS = 256
 """The number of associations after which the fast mode stops."""
 _FIRST_BATCH = 8

@@ -28,8 +28,6 @@ from edgora.allocator.formats.arrays import Floats, Ints, StrictStruct, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_USERS", "Exact", "Gucaa", "Gucro", "Rucaa"]
-
 
 class Rucaa(SolverOptions, frozen=True):
     """Assign each user to a uniformly random server.

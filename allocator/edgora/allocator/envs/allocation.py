@@ -24,9 +24,6 @@ from edgora.allocator.formats.arrays import Bools, Floats, Floats32
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = ["Agent", "AllocationEnv", "Episode"]
-
-
 Agent = Callable[[Floats32, Bools], Any]
 """A function that maps an observation and its action mask to an action."""
 

@@ -15,8 +15,6 @@ import numpy as np
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["AssociationEnv", "ObservedInputs"]
-
 _EFFICIENCY_SCALE = 16.0
 """The spectral efficiency in bit/s/Hz that is scaled to 1 in observations. Few links reach it."""
 

@@ -14,8 +14,6 @@ from edgora.allocator.experiment.plots import add_legend, add_title, escape, loo
 from edgora.allocator.learn.intervals import mean
 from edgora.allocator.reproduce import item
 
-__all__ = ["nodes", "seconds"]
-
 _MARKS = {"view_changes": ("view change", "black", "--"), "fines": ("fine", "darkred", ":")}
 _COSTS = {
     "cpu_s": ("processor time for each result (ms)", 1e3),

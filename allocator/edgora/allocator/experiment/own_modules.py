@@ -5,8 +5,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-__all__ = ["imported_files"]
-
 
 def imported_files(source: Path, roots: Sequence[Path]) -> list[Path]:
     """Return the files below `roots` that `source` imports, directly or through them, in a fixed order.

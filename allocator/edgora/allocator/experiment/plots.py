@@ -8,8 +8,6 @@ from typing import Any, NamedTuple
 from edgora.allocator.experiment.tables import label_of, printable
 from edgora.allocator.reproduce import item
 
-__all__ = ["Point", "add_legend", "add_title", "draw", "escape", "look", "save", "wrapped"]
-
 _PANELS_IN_A_ROW = 3
 _COLOURS, _DASHES, _MARKERS = 10, ("-", "--", ":", "-."), ".xs^+vd"
 """Matplotlib has ten colours. Each further ten curves get other dashes and markers."""

@@ -18,9 +18,6 @@ from edgora.allocator.neighbourhoods import TracePositions
 from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
-__all__ = ["EVALUATION_SEEDS", "ProblemWork", "TrainingWork"]
-
-
 _SOLVER_PREFIX = "solver."
 _INPUT_FIELDS = {"problem", "version", "solver", "seed", "trace"}
 """The fields of a solution that are left out of the results, because they only repeat the piece's inputs."""

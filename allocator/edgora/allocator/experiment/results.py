@@ -29,8 +29,6 @@ from edgora.allocator.solvers import STOPPED_BY
 from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
 
-__all__ = ["FigureMean", "Results", "require_pyarrow"]
-
 RESULTS_FILE = "results.parquet"
 _METHODS = ("policy", "device.policy", "solver", "algo")
 """The settings that name a method. If one is swept, its values are what is compared."""

@@ -7,8 +7,6 @@ import numpy as np
 from edgora.allocator.experiment.pieces import Cell, Columns, Detailed
 from edgora.allocator.outcomes import STAGES, RunOutcome, TaskOutcome
 
-__all__ = ["detailed"]
-
 _SHARES = np.concatenate([np.arange(100) / 100, [0.995, 0.999, 1.0]])
 """The quantiles that stand for a run's latencies, so that a stored piece does not grow with its tasks."""
 

@@ -31,8 +31,6 @@ from edgora.foundation.numpy_values import takes_numpy
 from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
 
-__all__ = ["Experiment", "Finished", "Time", "sweep"]
-
 _log = logging.getLogger(__name__)
 Time = Literal["ideal", "virtual", "real"]
 _SCENARIO_WORK = "edgora.lab.experiments.sweep:ScenarioWork"

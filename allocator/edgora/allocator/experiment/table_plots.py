@@ -7,8 +7,6 @@ from edgora.allocator.experiment.live_plots import nodes, seconds
 from edgora.allocator.experiment.pieces import Columns
 from edgora.allocator.experiment.usual_plots import convergence, latency, stages
 
-__all__ = ["TABLE_PLOTS", "Draw"]
-
 Draw = Callable[[str, Sequence[str], Mapping[str, Sequence[Columns]]], Any]
 """Takes the experiment's name, its remarks, and by the label of each combination of settings the table of each of its
 pieces. Returns a matplotlib Figure. The texts are raw: `plots.add_title`, `add_legend` and `escape` prepare them."""

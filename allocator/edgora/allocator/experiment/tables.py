@@ -6,8 +6,6 @@ from typing import NamedTuple
 
 from edgora.allocator.learn.problem import Statistic
 
-__all__ = ["TextTable", "label_of", "latex", "markdown", "printable", "with_interval"]
-
 _LABELS = {
     "missed_share": "missed deadlines (share)",
     "latency_mean_ms": "mean latency (ms)",

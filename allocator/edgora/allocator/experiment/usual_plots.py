@@ -15,8 +15,6 @@ from edgora.allocator.learn.intervals import mean
 from edgora.allocator.outcomes import STAGES
 from edgora.allocator.reproduce import item
 
-__all__ = ["convergence", "latency", "stages"]
-
 _WIDTH_INCHES, _LINE_INCHES, _LABEL_LETTERS = 6.4, 0.15, 36
 
 

@@ -10,8 +10,6 @@ from edgora.wire import rest
 from edgora.wire.encoding.codec import decoder
 from edgora.wire.errors import Refused
 
-__all__ = ["instance_text", "pack_instance", "unpack_instance"]
-
 
 def instance_text(instance: object) -> str:
     return base64.b64encode(msgspec.msgpack.encode(instance, enc_hook=float)).decode()  # for numpy's floats

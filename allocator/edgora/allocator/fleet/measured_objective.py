@@ -11,8 +11,6 @@ from edgora.allocator import papers
 from edgora.allocator.fleet.plan_messages import PlanRequest, PlanServer, PlanUser, UeShare
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["TaskMeans", "achieved_objective"]
-
 
 class TaskMeans(NamedTuple):
     """The mean of one UE's tasks under one plan."""

@@ -8,8 +8,6 @@ from typing import NamedTuple, Protocol
 import numpy as np
 from numpy.typing import ArrayLike
 
-__all__ = ["Miner", "MinerFactory", "SlotInstance", "SlotObservation", "SlotPayoff", "guessed_share"]
-
 
 class SlotObservation(NamedTuple):
     """The observation on which the decision for a slot is based."""

@@ -19,8 +19,6 @@ from edgora.allocator.fleet.plan_messages import PlanRequest
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.radio import LogDistance, distances
 
-__all__ = ["PlanArrays", "chain_s"]
-
 
 class PlanArrays:
     """The request's numbers as arrays over n users and m servers, in the request's order.

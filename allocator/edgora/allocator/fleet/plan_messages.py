@@ -17,22 +17,6 @@ from edgora.allocator.formats.files import read_json
 from edgora.wire.chain.coins import has_valid_case
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "MAX_SERVERS",
-    "MAX_USERS",
-    "PPM",
-    "Costs",
-    "Delays",
-    "PlanRequest",
-    "PlanServer",
-    "PlanUser",
-    "RadioLink",
-    "RadioPlan",
-    "UeShare",
-    "read_request",
-    "split_policies",
-]
-
 MAX_USERS, MAX_SERVERS = 256, 64
 PPM = 1_000_000
 """Parts per million: the value of `UeShare.phi_ppm` for a whole task."""

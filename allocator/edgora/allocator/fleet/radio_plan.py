@@ -25,8 +25,6 @@ from edgora.allocator.fleet.plan_messages import PPM, Delays, PlanRequest, Radio
 from edgora.allocator.radio import shannon
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["PlanConverter", "fallback_plan", "has_failed", "instance_of", "solve_plan"]
-
 _MICRO = 1_000_000
 _FAILED = "failed"
 _INVALID = "broke the rules"

@@ -10,30 +10,6 @@ from numpy.typing import ArrayLike, NDArray
 
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "LARGEST",
-    "SMALLEST",
-    "Bools",
-    "Count",
-    "CountOrZero",
-    "Decibels",
-    "Discount",
-    "FieldRule",
-    "Floats",
-    "Floats32",
-    "Ints",
-    "NotNegative",
-    "Positive",
-    "Seed",
-    "Settings",
-    "Share",
-    "StrictStruct",
-    "Switch",
-    "checked_array",
-    "get_field",
-    "read_decision",
-]
-
 T = TypeVar("T")
 
 SMALLEST = 1e-15

@@ -6,8 +6,6 @@ import textwrap
 from functools import cache
 from itertools import pairwise
 
-__all__ = ["field_descriptions"]
-
 
 def field_descriptions(kind: type) -> dict[str, str]:
     """Return the docstrings by field. A class that has no source lists others in its attribute `described_by`."""

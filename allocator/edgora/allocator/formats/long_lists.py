@@ -22,8 +22,6 @@ from edgora.wire.encoding.json_arrays import pieces, to_array
 from edgora.wire.encoding.large_json import LONG_TEXT, PIECE_BYTES, is_array, is_object, members
 from edgora.wire.errors import TooLarge
 
-__all__ = ["LongList", "decode_in_pieces", "refuse_long_names"]
-
 _AXES: Mapping[Any, set[int]] = {float: {1}, list[float]: {2}, float | list[float]: {1, 2}}
 """By the type of the items of a list of floats, which one reading both checks and converts."""
 _ERROR_PLACE = re.compile(r"(?s)(?P<detail>.*?)(?: - at `\$(?:\[(?P<index>\d+)\])?(?P<rest>[^`]*)`)?")

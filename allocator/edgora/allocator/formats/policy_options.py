@@ -9,8 +9,6 @@ from collections.abc import Mapping
 
 from edgora.wire.errors import Refused
 
-__all__ = ["join_options", "split_options"]
-
 _OPTION = r" \w+=[\w.+-]+"
 _LITERAL = r"true|false|-?(0|[1-9]\d*)(\.\d+)?(e[+-]?\d+)?"
 

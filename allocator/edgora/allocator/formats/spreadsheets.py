@@ -27,8 +27,6 @@ from edgora.reading.tables import ARCHIVES, Table
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.numerals import to_float
 
-__all__ = ["MAX_FILE_BYTES", "PACKED", "as_csv", "read_csv", "to_csv"]
-
 MAX_FILE_BYTES = 2**29
 """The limit for an instance or a solution. The largest instance has 20 million numbers of 20 characters."""
 PACKED = (b"PAR1", *ARCHIVES)

@@ -19,8 +19,6 @@ from edgora.reading.tables import HEAD_LINES, Table
 from edgora.reading.times import CLOCK, plain_seconds
 from edgora.wire.errors import Refused
 
-__all__ = ["LAYOUTS", "MAX_ROWS", "Layout", "Trace", "TraceKind", "TraceSource", "read_trace", "read_trace_or_list"]
-
 TraceKind = Literal["stations", "users", "arrivals"]
 
 MAX_ROWS = 10_000_000

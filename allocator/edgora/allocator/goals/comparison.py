@@ -12,8 +12,6 @@ from edgora.allocator.goals.measured import Note, cpu_timed
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.wire.errors import Broken, Refused
 
-__all__ = ["Compared", "compare_solvers"]
-
 
 class Compared(msgspec.Struct, frozen=True, kw_only=True):
     problem: str

@@ -17,8 +17,6 @@ from edgora.allocator import papers, registry
 from edgora.allocator.papers import GrowthBenchmark
 from edgora.wire.errors import Refused
 
-__all__ = ["CAP_S", "Curve", "Point", "draw_growth", "log_log_slope", "measure_growth"]
-
 CAP_S = 5.0
 _MIN_FIT_S = 0.005
 

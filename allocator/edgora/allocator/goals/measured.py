@@ -10,9 +10,6 @@ import msgspec
 
 from edgora.allocator import papers
 
-__all__ = ["GoalsResult", "Measure", "Measured", "Note", "cpu_timed", "goal_result", "run_goals"]
-
-
 T = TypeVar("T")
 Note = Callable[[str], None]
 """A callback that receives one-line progress messages."""

@@ -14,8 +14,6 @@ import msgspec
 
 from edgora.allocator import papers
 
-__all__ = ["Speed", "measure_environments"]
-
 BURST_S = 0.15
 """The length of one burst in CPU seconds."""
 BURSTS = 8

@@ -19,8 +19,6 @@ from edgora.allocator.learn.problem import Learning, Note, Progress, Statistic, 
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
-__all__ = ["ModelCard", "PolicyResult", "read_card", "train_with_card"]
-
 
 class PolicyResult(msgspec.Struct, frozen=True, kw_only=True):
     """The evaluation result of a policy on layouts (such as positions of servers and UEs) not seen in training."""

@@ -13,8 +13,6 @@ from scipy.special import stdtrit
 
 from edgora.allocator.learn.problem import Statistic
 
-__all__ = ["mean", "ratio"]
-
 _UPPER_QUANTILE = 0.975
 """A two-sided 95 % interval leaves 2.5 % in each tail."""
 

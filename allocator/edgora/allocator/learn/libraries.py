@@ -17,8 +17,6 @@ from edgora.allocator.learn.network import read_header
 from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
 
-__all__ = ["NUMPY", "Library", "choose_library"]
-
 
 class Library(NamedTuple):
     name: str

@@ -18,23 +18,6 @@ from edgora.allocator.formats.files import write_atomically
 from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "MODULE",
-    "Arrays",
-    "Floats",
-    "Perceptron",
-    "TrainableNetwork",
-    "Weights",
-    "decode_npz",
-    "encode_npz",
-    "initial_weights",
-    "read",
-    "read_header",
-    "with_prefix",
-    "write",
-]
-
-
 Arrays = Mapping[str, NDArray[Any]]
 
 _MAX_UNPACKED_BYTES = 2**31

@@ -16,20 +16,6 @@ import msgspec
 
 from edgora.allocator.formats.arrays import Settings
 
-__all__ = [
-    "Evaluation",
-    "Learning",
-    "Note",
-    "Progress",
-    "Proposer",
-    "Statistic",
-    "Stopped",
-    "Trained",
-    "Trial",
-    "ignore_progress",
-    "never_stop",
-]
-
 
 class Progress(msgspec.Struct, frozen=True):
     """The progress of a training or an evaluation."""

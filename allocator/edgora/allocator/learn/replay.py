@@ -6,8 +6,6 @@ from typing import Any
 import numpy as np
 from numpy.typing import DTypeLike, NDArray
 
-__all__ = ["Replay", "Rows"]
-
 Rows = dict[str, NDArray[Any]]
 """Transitions by field name. Each array has one row per transition."""
 

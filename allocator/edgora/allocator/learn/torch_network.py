@@ -6,8 +6,6 @@ from torch.nn import functional
 
 from edgora.allocator.learn.network import Floats, TrainableNetwork, Weights
 
-__all__ = ["TorchNetwork"]
-
 
 class TorchNetwork(TrainableNetwork):
     """Trains on the cpu, where tensors share memory with the numpy arrays. So decisions and checkpoints use numpy."""

@@ -31,17 +31,6 @@ from edgora.allocator.learn.problem import Note, Progress, Stopped, Trained, ign
 from edgora.allocator.learn.training import Run
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = [
-    "Request",
-    "TorchState",
-    "check_device",
-    "linear",
-    "load_module",
-    "policy_arrays",
-    "run_script",
-    "torch_defaults",
-]
-
 
 @dataclass(frozen=True, slots=True)
 class Request:

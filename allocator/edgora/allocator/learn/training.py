@@ -30,20 +30,6 @@ from edgora.allocator.learn.network import Arrays, read, with_prefix, write
 from edgora.allocator.learn.problem import Note, Progress, Stopped, Trained
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "CHECKPOINT_S",
-    "Agent",
-    "Checkpoint",
-    "CheckpointArrays",
-    "Checkpointable",
-    "LinearSchedule",
-    "Loop",
-    "Run",
-    "TrainingState",
-    "train_agent",
-]
-
-
 CHECKPOINT_S = 5.0
 """CPU seconds between two checkpoints."""
 

@@ -38,8 +38,6 @@ from edgora.allocator.mta.ruin_recreate import Candidates, RuinRecreate, candida
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["PROOF", "Anytime", "precompile"]
-
 PROOF = 1e-9
 """Relative gap at or below which the incumbent counts as proven optimal."""
 _EVALUATION_COST = 10

@@ -21,8 +21,6 @@ from edgora.allocator.compiled import compiled
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.table import REJECTED
 
-__all__ = ["BranchAndBound"]
-
 _NODES_PER_ITERATION = 25
 """Number of search nodes that take about as long as one ruin-and-recreate iteration."""
 

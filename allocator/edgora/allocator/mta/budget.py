@@ -10,8 +10,6 @@ from collections.abc import Callable
 from edgora.allocator.compiled import COMPILED
 from edgora.allocator.solvers import Search
 
-__all__ = ["Budget"]
-
 _HORIZON_S = 60.0
 """Time budget, in seconds, of a search that has no deadline."""
 _SLICE_ITERATIONS = 50

@@ -33,8 +33,6 @@ import numpy as np
 from edgora.allocator.compiled import compiled
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["Bundle", "BundleModels", "propose_multipliers", "update_models"]
-
 _MAX_SETS = 32
 """Maximum number of sets per group, including the empty set.
 

@@ -11,8 +11,6 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.table import Table
 
-__all__ = ["CoreProblem", "core_of", "tightened_capacities"]
-
 _MAX_TASKS_FITTING = 8.0
 """A server that fits more tasks of mean weight than this is not tightened: it can nearly always be filled exactly."""
 _MAX_SUBSET_SUM = 1 << 14

@@ -15,8 +15,6 @@ from edgora.allocator.mta.instance import draw
 from edgora.allocator.solvers import table_of
 from edgora.allocator.table import Plan, Table
 
-__all__ = ["MtaEnv"]
-
 
 class _TaskEpisode(Episode):
     def __init__(self, table: Table) -> None:

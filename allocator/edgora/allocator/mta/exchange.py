@@ -26,8 +26,6 @@ from edgora.allocator.compiled import compiled
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.core_problem import CoreProblem
 
-__all__ = ["apply_exchanges", "exchanges_help"]
-
 _MIN_GAIN = 1e-9
 """Smallest improvement that Bellman-Ford accepts, as a fraction of the mean best task value; well above rounding."""
 

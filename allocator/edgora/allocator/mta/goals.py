@@ -33,8 +33,6 @@ from edgora.allocator.mta.solvers.priced import Priced
 from edgora.allocator.solvers import Found, Search
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 
-__all__ = ["live_round", "measure"]
-
 _at_most = partial(goal_result, "mta")
 _at_least = partial(goal_result, "mta", at_least=True)
 

@@ -17,8 +17,6 @@ from edgora.allocator.mta.model import DrawSettings, Instance, Params
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "draw", "dump", "load", "nested"]
-
 MAX_PAIRS = 50_000_000
 """Limit on n * m. It keeps each (n,m) array within 400 MB, so that an absurd size cannot exhaust memory."""
 

@@ -21,8 +21,6 @@ import numpy as np
 from edgora.allocator.compiled import compiled
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["Workspace", "solve_knapsack", "workspace"]
-
 _MAX_VISITS = 300_000
 """Work limit of branch and bound, in items visited, when the caller needs a bound."""
 _MAX_QUICK_VISITS = 300

@@ -36,8 +36,6 @@ from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.mta.knapsack import Workspace, solve_knapsack, workspace
 from edgora.allocator.table import REJECTED
 
-__all__ = ["MAX_SET_TASKS", "Lagrangian", "dive", "evaluate"]
-
 MAX_SET_TASKS = 62
 """Maximum number of tasks for which task sets can be enumerated: a set is a bit mask in a signed 64-bit integer."""
 _ROUNDING = 1e-12

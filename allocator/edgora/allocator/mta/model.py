@@ -28,9 +28,6 @@ from edgora.allocator.radio import shannon
 from edgora.allocator.table import REJECTED, Plan, Table
 from edgora.allocator.view import RoundView
 
-__all__ = ["TOLERANCE", "Audit", "DrawKind", "DrawSettings", "Instance", "Model", "Params"]
-
-
 DrawKind = Literal["integer", "real"]
 
 

@@ -2,8 +2,6 @@
 
 from edgora.allocator.papers import Demo, GrowthBenchmark, Paper
 
-__all__ = ["PAPER"]
-
 PAPER = Paper(
     problem="edgora.allocator.mta.problem:MTA",
     rounds="edgora.allocator.mta.problem:MTA",

@@ -12,8 +12,6 @@ from edgora.allocator.plain_tables import PlainInstance
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table
 
-__all__ = ["Solution", "build", "load", "score", "search"]
-
 _TOLERANCE = 1e-9
 
 

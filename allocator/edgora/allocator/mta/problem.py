@@ -13,8 +13,6 @@ from edgora.allocator.plain_tables import PlainInstance, PlainOptions, read_plai
 from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, solver_class, table_of
 from edgora.wire.errors import Refused
 
-__all__ = ["MTA", "MtaProblem"]
-
 Solver = TableSolver | PaperSolver
 
 

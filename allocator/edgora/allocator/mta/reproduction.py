@@ -17,8 +17,6 @@ from edgora.allocator.mta import Instance, draw, nested
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines, spread
 from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, is_ahead, lead, listed, unless_short
 
-__all__ = ["TRAINED_ITEMS", "fig2", "fig3", "fig4"]
-
 TRAINED_ITEMS = ("fig2", "fig3", "fig4")
 _PAPER_EPISODES = 500
 _SEED_COUNT = 24

@@ -25,8 +25,6 @@ from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.mta.knapsack import Workspace, solve_knapsack, workspace
 from edgora.allocator.table import REJECTED
 
-__all__ = ["Candidates", "RuinRecreate", "candidates", "construct_plan"]
-
 _ROUNDING = 1e-12
 """Relative margin taken off capacities if weights are real, so that a load still fits when summed in another order."""
 _MAX_FREED = 8

@@ -23,8 +23,6 @@ from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.mta.core_problem import CoreProblem
 from edgora.allocator.solvers import Search
 
-__all__ = ["FINAL_TEMPERATURE", "INITIAL_TEMPERATURE", "dual", "mean_best_value", "minimise_dual"]
-
 INITIAL_TEMPERATURE = 0.1
 """Initial temperature when the starting prices are only a guess, as a fraction of the mean best task value."""
 FINAL_TEMPERATURE = 2e-5

@@ -36,8 +36,6 @@ from edgora.allocator.privacy.slot import Bits, State, sum_of_others
 from edgora.allocator.privacy.trained import AfterstatePolicy
 from edgora.allocator.privacy.training import Agent, Learner
 
-__all__ = ["Afterstate"]
-
 
 class _Agent(Agent):
     def start(self) -> None:

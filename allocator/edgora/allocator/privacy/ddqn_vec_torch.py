@@ -17,8 +17,6 @@ from edgora.allocator.privacy.deep_q import DdqnVec, DdqnVecAgent
 from edgora.allocator.privacy.model import Instance
 from edgora.allocator.privacy.training import read_training
 
-__all__ = ["train"]
-
 
 class _TorchAgent(DdqnVecAgent):
     """The agent of ddqn-vec, with torch's networks, gradients and optimiser."""

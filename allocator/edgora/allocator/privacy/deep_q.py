@@ -47,8 +47,6 @@ from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner, Rate
 from edgora.allocator.privacy.view import ViewName, view_of
 from edgora.wire.errors import Refused
 
-__all__ = ["DdqnVec", "DdqnVecAgent", "DeepAgent", "DeepLearner", "Drlo"]
-
 
 class DeepAgent(Agent):
     """An agent with a Q-network and a replay buffer."""

@@ -40,8 +40,6 @@ from edgora.allocator.privacy.trained import bounds, feature_count, features
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = ["ENV_ID", "AgentPolicy", "MinersEnv", "PrivacyEnv", "PrivacyVectorEnv"]
-
 ENV_ID = "edgora/Privacy-v0"
 
 _MAX_SEED = 2**31 - 1

@@ -28,21 +28,6 @@ from edgora.allocator.privacy.policies import Chances, Policy, Uniform, lookahea
 from edgora.allocator.privacy.slot import Bits, State
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "Simulation",
-    "SimulationResult",
-    "TableSimulation",
-    "evaluate_policy",
-    "exact_averages",
-    "exact_guesses",
-    "is_exact",
-    "offload_probabilities",
-    "play",
-    "reference_rewards",
-    "trace",
-    "verify_trace",
-]
-
 Seed = int | Sequence[int]
 """A seed for `default_rng`. Learners train on the pair (seed, 2), so that they never see an evaluation's numbers."""
 

@@ -32,8 +32,6 @@ from edgora.allocator.privacy.model import LOAD_TRANSITIONS, Instance
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
 
-__all__ = ["Averages", "MinerTables", "best_average", "miner_tables"]
-
 MAX_STATES = 4_000_000
 """Upper limit on the number of state-action pairs in a table."""
 

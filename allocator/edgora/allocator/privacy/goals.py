@@ -31,8 +31,6 @@ from edgora.allocator.privacy.model import make
 from edgora.allocator.privacy.policies import Myopic, lookahead
 from edgora.allocator.privacy.problem import solve_policy
 
-__all__ = ["SEEDS", "best_of_environment", "measure", "measure_many_miners", "one_miner", "planners"]
-
 _figure = partial(goal_result, "privacy")
 SEEDS = range(5)
 """Training seeds."""

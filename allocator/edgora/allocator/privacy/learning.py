@@ -36,8 +36,6 @@ from edgora.allocator.privacy.training import describe_instance, read_training, 
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = ["LEARNING", "PrivacyLearning"]
-
 BUDGET_S = 60.0
 """Time budget for a user's policy to prepare itself, seconds."""
 

@@ -17,8 +17,6 @@ from edgora.allocator.privacy.problem import LEARNERS, policy_of
 from edgora.allocator.privacy.slot import State
 from edgora.allocator.privacy.trained import load, load_shipped
 
-__all__ = ["MINERS", "PrivacyMiner", "PrivacyMiners"]
-
 _BUDGET_S = 30.0
 """Time budget for a solver that has to compute or train its policy, seconds."""
 

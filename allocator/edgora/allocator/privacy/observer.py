@@ -12,8 +12,6 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats
 from edgora.allocator.privacy.exact import MinerTables
 
-__all__ = ["guessed_from_decision", "guessed_from_history"]
-
 _SLOTS = 4_000
 _MAX_CELLS = 20_000_000
 """The most states x slots of a history, so that a fine grid shortens it."""

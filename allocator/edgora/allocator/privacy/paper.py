@@ -2,8 +2,6 @@
 
 from edgora.allocator.papers import Demo, EnvBenchmark, Paper
 
-__all__ = ["PAPER"]
-
 _ENV = "edgora/Privacy-v0"
 _MODULE = "edgora.allocator.privacy.env"
 

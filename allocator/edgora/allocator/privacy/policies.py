@@ -34,35 +34,6 @@ from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "MAX_JOINT",
-    "RULES",
-    "RVI",
-    "VI",
-    "Blind",
-    "Chances",
-    "Constant",
-    "EverythingOut",
-    "Inverse",
-    "InverseOnly",
-    "Lookahead",
-    "Myopic",
-    "MyopicBest",
-    "NothingOut",
-    "Plan",
-    "Policy",
-    "Random",
-    "RewardTerms",
-    "Rule",
-    "Table",
-    "Uniform",
-    "ValuePolicy",
-    "best_response",
-    "lookahead",
-    "own_rewards",
-    "reward_terms",
-]
-
 MAX_JOINT = 4
 """The largest number of streams whose 2^M joint actions are enumerated (privacy.md 2)."""
 MAX_PASSES = 3

@@ -17,8 +17,6 @@ from edgora.allocator.privacy.policies import RULES, Constant, Plan, Policy, Tab
 from edgora.allocator.solvers import Found, Search, Traced, TracedProblem
 from edgora.wire.errors import Refused
 
-__all__ = ["LEARNERS", "PRIVACY", "SOLVERS", "PrivacyProblem", "policy_of", "solve_policy"]
-
 _PACKAGE = "edgora.allocator.privacy"
 LEARNERS: Mapping[str, str] = {
     "RLO": f"{_PACKAGE}.qlearning:Rlo",

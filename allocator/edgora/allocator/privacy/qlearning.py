@@ -42,8 +42,6 @@ from edgora.allocator.privacy.training import Agent, EpsilonGreedyLearner
 from edgora.allocator.solvers import Found, Search
 from edgora.wire.errors import Refused
 
-__all__ = ["FLOOR_SHARE", "Cmdp", "QAgent", "QLearner", "RlPrivacy", "Rlo", "default_floor", "min_cost_policy"]
-
 
 class QAgent(Agent):
     """Q-learning with one table for all streams."""

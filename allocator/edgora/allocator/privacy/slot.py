@@ -11,8 +11,6 @@ import numpy as np
 
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 
-__all__ = ["Bits", "SlotResult", "State", "actions_to_bits", "sum_of_others"]
-
 Bits = Bools
 """Offload decisions: true for a stream that goes to the server."""
 

@@ -41,26 +41,6 @@ from edgora.allocator.privacy.policies import MAX_JOINT, Policy, RewardTerms, be
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "STREAM_FEATURES",
-    "AfterstatePolicy",
-    "Network",
-    "QTablePolicy",
-    "StreamNetwork",
-    "bounds",
-    "build_policy",
-    "decode_policy",
-    "encode_policy",
-    "feature_count",
-    "features",
-    "header",
-    "known_rewards",
-    "load",
-    "load_shipped",
-    "shipped_file",
-    "stream_features",
-]
-
 
 def feature_count(instance: Instance) -> int:
     """Return the number of features per miner."""

@@ -24,21 +24,6 @@ from edgora.allocator.privacy.trained import build_policy, header, shipped_file
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status, solver_of
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "EVALUATION_INTERVAL",
-    "Agent",
-    "EpsilonGreedyLearner",
-    "Learner",
-    "Rate",
-    "Training",
-    "describe_instance",
-    "evaluate_greedy",
-    "read_training",
-    "settings_to_resume",
-    "split_settings",
-    "with_former_defaults",
-]
-
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1)]
 
 EVALUATION_INTERVAL = 500

@@ -17,8 +17,6 @@ from edgora.allocator.privacy.policies import MAX_JOINT
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.allocator.privacy.trained import STREAM_FEATURES, feature_count, features, stream_features
 
-__all__ = ["MinerView", "StreamView", "View", "ViewName", "offloaded", "view_of"]
-
 ViewName = Literal["stream", "miner"]
 
 

@@ -21,35 +21,6 @@ from edgora.allocator.learn.libraries import Library, choose_library
 from edgora.ports.workers import IN_PROCESS, PieceLost, Workers
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = [
-    "COLORS",
-    "SIZES",
-    "Cell",
-    "Comparison",
-    "Document",
-    "Note",
-    "Points",
-    "Reproducer",
-    "Reproduction",
-    "Rows",
-    "Setting",
-    "Spread",
-    "all_items",
-    "convergence_index",
-    "describe_machine",
-    "figure",
-    "git_commit",
-    "items",
-    "make_folder",
-    "plot_lines",
-    "reproduce",
-    "reproduce_all",
-    "save_figure",
-    "spread",
-    "write_files",
-]
-
-
 Cell = str | int | float | None
 Rows = list[tuple[Cell, ...]]
 Points = list[tuple[str, str, Sequence[Any]]]

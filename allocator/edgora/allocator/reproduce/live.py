@@ -13,8 +13,6 @@ import msgspec
 from edgora.allocator.learn.problem import Statistic
 from edgora.foundation.wording import three_digits
 
-__all__ = ["LiveFigure", "LiveRow", "Trend"]
-
 Trend = Literal["rises", "falls", ""]
 
 

@@ -18,8 +18,6 @@ from edgora.allocator.reproduce.verdict import listed
 from edgora.foundation.decoding import prepared
 from edgora.foundation.wording import format_ms, three_digits
 
-__all__ = ["VERDICTS", "main", "page"]
-
 RESULTS = Path("allocator/experiments/results")
 PAGE = Path("docs/reproductions.md")
 VERDICTS = ("yes", "yes, as far as tested", "in part", "no", "undecided", "not testable")

@@ -7,21 +7,6 @@ import numpy as np
 
 from edgora.allocator.reproduce.item import Spread, spread
 
-__all__ = [
-    "Assessment",
-    "Finding",
-    "all_of",
-    "assess",
-    "exceeds",
-    "grade",
-    "is_ahead",
-    "judge",
-    "large_matrix_growth",
-    "lead",
-    "listed",
-    "unless_short",
-]
-
 Finding = bool | None
 """Whether a statement holds. None means that the run cannot tell."""
 

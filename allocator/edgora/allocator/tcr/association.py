@@ -29,8 +29,6 @@ from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.radio import shannon
 from edgora.allocator.tcr.model import Decision, Instance
 
-__all__ = ["LEAST_PHI", "Association", "Coefficients", "PairResources", "Placed", "optimal_phi"]
-
 cp: Any = cvxpy  # partly typed
 
 

@@ -31,8 +31,6 @@ from edgora.allocator.tcr.pairs import FeasiblePoints, Leaves, Subproblems
 from edgora.allocator.tcr.resources import optimise_resources, warm_start
 from edgora.allocator.tcr.terms import concat_fields, index_fields
 
-__all__ = ["upper_bound"]
-
 _MAX_ITERATIONS = 8
 """The maximum number of evaluations in the search for multipliers."""
 _MAX_EXCLUSIONS = 200

@@ -20,8 +20,6 @@ from edgora.allocator.formats.arrays import Ints
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.terms import delay_weight
 
-__all__ = ["local_only"]
-
 
 def local_only(instance: Instance) -> Decision | None:
     """Return the best decision with phi = 0 for all users, or None if phi_min forbids that."""

@@ -30,8 +30,6 @@ from edgora.allocator.tcr.association import LEAST_PHI, Association, Coefficient
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.powers import Powers, ResourceResult
 
-__all__ = ["Aauco", "Dashf", "Gucro", "Incumbent", "place_record", "resource_record"]
-
 
 class Incumbent:
     """The incumbent: the best decision so far. Every improvement is passed to `search.keep`."""

@@ -9,8 +9,6 @@ from edgora.allocator.tcr.instance import draw
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.resources import optimise_resources, to_decision
 
-__all__ = ["TcrEnv"]
-
 _FINAL_MU = 1e-6
 """The final barrier weight. It gives the objective to about 1e-6, in half the time of the default."""
 

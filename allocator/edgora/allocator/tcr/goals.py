@@ -30,8 +30,6 @@ from edgora.allocator.tcr.solution import decision
 from edgora.allocator.tcr.solvers import Priced
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["measure"]
-
 _at_most = partial(goal_result, "tcr")
 _at_least = partial(goal_result, "tcr", at_least=True)
 _solve = partial(registry.solve, "tcr")

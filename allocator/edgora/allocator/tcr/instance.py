@@ -23,8 +23,6 @@ from edgora.allocator.tcr.model import PROFILES, DrawSettings, Instance, Params
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_PAIRS", "draw", "dump", "load"]
-
 MAX_PAIRS = 5_000_000
 """Limit on N * M and on M * M. A larger instance is refused, so that it cannot exhaust memory."""
 

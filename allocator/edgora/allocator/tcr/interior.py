@@ -27,8 +27,6 @@ from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.model import Instance
 from edgora.allocator.tcr.terms import FU, G1, PHI, PU, SHARE_ROWS, USER_ROWS, Evaluation, SmoothModel, delay_weight
 
-__all__ = ["FixedCoupling", "InteriorPoint", "budget_shares", "log_phi_range"]
-
 _MIN_PHI = 1e-4
 """Minimum offloaded share phi, as a fraction of phi_max. It keeps log phi usable; `closed_form` handles phi = 0."""
 _MAX_STEPS = 150

@@ -30,8 +30,6 @@ from edgora.allocator.tcr.resources import (
 )
 from edgora.allocator.tcr.terms import FU, G1, G2, PS, PU, USER_ROWS, B, concat_fields
 
-__all__ = ["LocalSearch"]
-
 _MAX_LOAD = 1.3
 """The maximum number of users per server in the initial association, as a multiple of the mean."""
 _CANDIDATE_SERVERS = 5

@@ -43,9 +43,6 @@ from edgora.allocator.formats.arrays import (
 )
 from edgora.allocator.radio import shannon
 
-__all__ = ["PROFILES", "Audit", "Decision", "DrawSettings", "Instance", "Model", "Params", "Profile", "Terms"]
-
-
 ProfileName = Literal["paper", "delegate", "chain", "custom"]
 
 

@@ -33,8 +33,6 @@ from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.model import Instance
 from edgora.allocator.tcr.terms import LinkConstants, concat_fields, delay_weight, index_fields
 
-__all__ = ["FeasiblePoints", "Leaves", "Subproblems"]
-
 _INITIAL_SPLITS = (2, 3)
 """The number of initial intervals of log b and of log ps."""
 _INITIAL_FIT_ITERATIONS = 8

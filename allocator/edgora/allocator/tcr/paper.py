@@ -2,8 +2,6 @@
 
 from edgora.allocator.papers import Demo, GrowthBenchmark, Paper
 
-__all__ = ["PAPER"]
-
 PAPER = Paper(
     problem="edgora.allocator.tcr.problem:TCR",
     plans="edgora.allocator.tcr.plans:TCR_PLANS",

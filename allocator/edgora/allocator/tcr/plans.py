@@ -18,8 +18,6 @@ from edgora.allocator.formats.arrays import read_decision
 from edgora.allocator.tcr.instance import make_instance
 from edgora.allocator.tcr.model import PROFILES, Instance, Params
 
-__all__ = ["TCR_PLANS", "TcrPlans"]
-
 _FUEL_PER_RESULT_BIT = 1e-6
 """Fuel per returned bit on the UE. Opening a result is not metered, but the model needs a positive number."""
 

@@ -42,8 +42,6 @@ from edgora.allocator.conic.program import (
 from edgora.allocator.solvers import Search
 from edgora.allocator.tcr.model import Decision, Instance
 
-__all__ = ["Powers", "ResourceResult"]
-
 cp: Any = cvxpy  # partly typed
 
 

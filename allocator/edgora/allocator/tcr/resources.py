@@ -20,17 +20,6 @@ from edgora.allocator.tcr.interior import FixedCoupling, InteriorPoint, budget_s
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.terms import G1, G2, PHI, PS, SHARE_ROWS, USER_ROWS, B, SmoothModel, delay_weight
 
-__all__ = [
-    "Points",
-    "cold_start",
-    "optimise_resources",
-    "pull_inside",
-    "reoptimise",
-    "solve_subproblems",
-    "to_decision",
-    "warm_start",
-]
-
 COLD_MU = 0.03
 """The initial mu of a cold start. All barrier weights are relative to the trust of a user with an equal share."""
 FINAL_MU = 1e-8

@@ -23,8 +23,6 @@ from edgora.allocator.tcr.local_search import LocalSearch
 from edgora.allocator.tcr.model import Instance
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_ASSOCIATIONS", "Exact", "Gucaa", "GucroExact", "Priced", "Rucaa"]
-
 MAX_ASSOCIATIONS = 4096
 """The maximum number of associations that `exact` enumerates."""
 _CHUNK_SIZE = 512

@@ -28,24 +28,6 @@ import numpy as np
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.model import Instance
 
-__all__ = [
-    "FU",
-    "G1",
-    "G2",
-    "PHI",
-    "PS",
-    "PU",
-    "SHARE_ROWS",
-    "USER_ROWS",
-    "B",
-    "Evaluation",
-    "LinkConstants",
-    "SmoothModel",
-    "concat_fields",
-    "delay_weight",
-    "index_fields",
-]
-
 T = TypeVar("T")
 
 PHI, FU, PU, G1, G2, B, PS = range(7)

@@ -9,8 +9,6 @@ import typer
 from edgora.cli.options import Workers
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
-__all__ = ["bench_agreement"]
-
 _STUDIES = ("rush", "commute", "headsets", "papers")
 
 

@@ -24,7 +24,6 @@ from edgora.cli.research.papers import bench_allocator, bench_env, bench_solvers
 if TYPE_CHECKING:
     from edgora.lab.benchmarks.load import LoadOptions
 
-__all__ = ["app_commands"]
 
 bench_app = typer.Typer(help="Measure speed and quality.", no_args_is_help=True)
 

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
 
     from edgora.lab.benchmarks.work.link import LinkRow
 
-__all__ = ["bench_calls"]
 
 _SIZES = {"calls", "items", "seconds", "long_items", "item_seconds"}
 _UNUSED_OPTIONS = {

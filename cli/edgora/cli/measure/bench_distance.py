@@ -6,8 +6,6 @@ import typer
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
-__all__ = ["bench_distance"]
-
 
 @cli_command(needs_extra="dev")
 def bench_distance(

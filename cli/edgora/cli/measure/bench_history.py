@@ -9,8 +9,6 @@ from msgspec.structs import astuple
 
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
-__all__ = ["bench_history", "bench_journal", "bench_retention"]
-
 
 @cli_command(needs_extra="lab")
 def bench_history(

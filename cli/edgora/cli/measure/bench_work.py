@@ -8,8 +8,6 @@ import typer
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 from edgora.foundation.extras import install_command
 
-__all__ = ["bench_models", "bench_programs"]
-
 
 @cli_command(needs_extra="lab,zig")
 def bench_programs(

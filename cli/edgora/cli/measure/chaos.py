@@ -8,8 +8,6 @@ import typer
 from edgora.cli.options import ScenarioOverrides
 from edgora.cli.output import CommandResult, build_table, cli_command, progress
 
-__all__ = ["app_commands"]
-
 
 @cli_command(needs_extra="node")
 def chaos(

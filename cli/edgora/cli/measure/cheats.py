@@ -11,7 +11,6 @@ from edgora.wire.versions import NEWEST_VERSION
 if TYPE_CHECKING:
     from edgora.lab.cheats.search import Report
 
-__all__ = ["replay_cheat", "search_cheats"]
 
 _PROGRESS_S = 5.0
 """The minimum time between two progress lines."""

@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from edgora.allocator.experiment.sweeps import Finished
     from edgora.allocator.formats.traces import Trace
 
-__all__ = ["app_commands"]
 
 _LOG_INTERVAL_S = 30.0
 """The minimum time between two progress lines when stderr is not a terminal."""

@@ -14,8 +14,6 @@ from edgora.gas.rows import MEANINGS
 from edgora.wire.errors import Refused
 from edgora.wire.urls import shown_url, with_scheme
 
-__all__ = ["gas"]
-
 
 @cli_command(needs_extra="lab")
 def gas(

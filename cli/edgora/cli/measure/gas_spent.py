@@ -8,8 +8,6 @@ from edgora.client import Client, Wallet
 from edgora.client.tools import format_money
 from edgora.wire import rest
 
-__all__ = ["gas_spent"]
-
 _SHOWN_BATCHES = 10
 
 

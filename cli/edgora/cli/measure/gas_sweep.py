@@ -13,8 +13,6 @@ from edgora.gas.batches import COLUMNS, BatchSize, combinations, read_csv, table
 from edgora.gas.measure import measure_batches
 from edgora.wire.errors import Refused
 
-__all__ = ["gas_sweep"]
-
 
 def gas_sweep(
     sweep: list[str] | None, out: Path | None, check: Path | None, tolerance: float, url: str

@@ -23,7 +23,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.lab.protocol_sim.campaign import Job, SeedResult
 
-__all__ = ["app_commands"]
 
 _PROGRESS_S = 2.0
 """The minimum time between two progress lines."""

@@ -8,8 +8,6 @@ from edgora.cli.options import LOCAL_NODES, Json
 from edgora.cli.output import announce_server, cli_command
 from edgora.wire.urls import with_scheme
 
-__all__ = ["app_commands"]
-
 
 @cli_command(needs_extra="node")
 def board(

@@ -15,7 +15,6 @@ from edgora.cli.output import CommandResult, build_table, cli_command, progress
 if TYPE_CHECKING:
     from edgora.wire.rest import Status
 
-__all__ = ["app_commands"]
 
 _LOCAL_PORTS = (8080, 8100, 8110, 8120, 8130, 8545)
 """The ports of a local platform: the board, the four nodes and the chain."""

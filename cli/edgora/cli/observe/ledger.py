@@ -16,8 +16,6 @@ from edgora.client.tools import format_ms
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
-__all__ = ["app_commands"]
-
 ledger_app = typer.Typer(help="Inspect the ledger, and find out why it is stalled.", no_args_is_help=True)
 
 

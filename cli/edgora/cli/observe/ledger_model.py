@@ -13,8 +13,6 @@ from edgora.client.tools import format_ms
 from edgora.wire import rest
 from edgora.wire.troubles import Trouble
 
-__all__ = ["Diagnosis", "ValidatorRow", "diagnose", "validator_rows"]
-
 
 class ValidatorRow(msgspec.Struct, frozen=True, kw_only=True):
     """One validator's state, from its own status or, if it does not answer, from the other validators' statuses."""

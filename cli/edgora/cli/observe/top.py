@@ -26,8 +26,6 @@ from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["app_commands"]
-
 SeedNodeUrls = Annotated[
     list[str] | None,
     typer.Option(

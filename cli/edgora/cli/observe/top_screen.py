@@ -33,8 +33,6 @@ from edgora.wire import rest
 from edgora.wire.tasks.classes import short_name
 from edgora.wire.units import shown_price
 
-__all__ = ["PANEL_BY_KEY", "Screen"]
-
 PANEL_BY_KEY: Mapping[str, Panel] = {"t": Panel.TASKS, "r": Panel.ROUNDS, "l": Panel.LEDGER, "s": Panel.SERVERS}
 NARROW_COLUMNS = 84
 """On a terminal with fewer columns than this, each row takes two lines."""

@@ -24,8 +24,6 @@ from edgora.wire.errors import EdgoraError, NotANode, Refused, Unavailable
 from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX, redact
 
-__all__ = ["NodePoller", "query_nodes"]
-
 T = TypeVar("T")
 TASKS_PER_STATE = 50
 """The maximum number of tasks to fetch for each state in UNDER_WAY, the states before a task ends."""

@@ -8,8 +8,6 @@ import typer
 from edgora.cli.output import CommandResult, cli_command
 from edgora.foundation.systems import shell_line
 
-__all__ = ["app_commands"]
-
 
 @cli_command(needs_extra="node", on_windows=True)
 def compose(

@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from edgora.deploy.operate.admission import AdmissionStatus
     from edgora.deploy.operate.membership import ValidatorStatus
 
-__all__ = ["app_commands"]
 
 consortium_app = typer.Typer(
     help="Manage the consortium's servers, auditors, policies, rules, credit, rewards, restart and end.",

@@ -11,8 +11,6 @@ from edgora.cli.options import ChainProgram, Lan, LanAddress, ScenarioFile, Scen
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.wire.errors import Refused
 
-__all__ = ["app_commands"]
-
 _PLOTS = Path("run/papers")
 _REPEATS = 10
 

@@ -12,7 +12,6 @@ from edgora.wire.ledger.blocks import quorum
 if TYPE_CHECKING:
     from edgora.ports.chain import EndView
 
-__all__ = ["consortium_end"]
 
 _PERIOD_S = 30 * 86_400
 """The contract's least time between two requests."""

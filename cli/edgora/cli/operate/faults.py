@@ -15,7 +15,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.deploy.scenario import Scenario
 
-__all__ = ["app_commands", "node_commands"]
 
 _LIES = "equivocate, false_allocation, false_result, false_seal, false_slow, lost_chunk, wrong_chunk, full_mid_upload"
 

@@ -16,8 +16,6 @@ from edgora.cli.waiting import retry_until_available
 from edgora.foundation.stopping import until_interrupted
 from edgora.foundation.timeouts import within
 
-__all__ = ["app_commands"]
-
 _SERVERS_S, _PLATFORM_START_S = 120.0, 600.0
 """How long a fleet waits for servers. One inside the deployment starts with them, perhaps on a small machine."""
 _OWN_RUN_MARGIN_S = 30.0

@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from edgora.deploy.setup.run_folder import Endpoint
     from edgora.wire import rest
 
-__all__ = ["node_join"]
-
 
 @cli_command(needs_extra="node")
 def node_join(

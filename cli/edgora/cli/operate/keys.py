@@ -12,8 +12,6 @@ from edgora.cli.options import RunFolder
 from edgora.cli.output import CommandResult, build_table, cli_command
 from edgora.wire.errors import Refused
 
-__all__ = ["app_commands"]
-
 keys_app = typer.Typer(help="Generate your node's keys, and sign the genesis document.", no_args_is_help=True)
 
 

@@ -24,7 +24,6 @@ from edgora.wire.urls import base_url
 if TYPE_CHECKING:
     from edgora.wire.ledger.members import Member
 
-__all__ = ["app_commands"]
 
 # A member document is a server's member.json. It holds the address of the server's peer link.
 _BIND_HELP = "Default: all addresses, at the port in its member.json; 127.0.0.1 if it has no such file."

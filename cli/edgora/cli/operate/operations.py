@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from edgora.deploy.setup.run_folder import Endpoint
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["CheckedRpc", "app_commands", "check_and_list_needs"]
 
 T = TypeVar("T")
 

@@ -12,7 +12,6 @@ from edgora.wire.errors import Refused, Unavailable
 if TYPE_CHECKING:
     from edgora.compute.runtimes.own_models.folder import AnyCard
 
-__all__ = ["app_commands"]
 
 _Folder = Annotated[
     Path | None, typer.Option(help="The nodes' setting own_models_dir. Default: own_models in the folder of runtimes.")

@@ -15,8 +15,6 @@ from edgora.client.tools import format_money
 from edgora.deploy.reports.run import Report
 from edgora.wire.chain.coins import format_ether
 
-__all__ = ["format_report"]
-
 
 def format_report(report: Report) -> Iterator[str | Table]:
     rows: list[tuple[object, ...]]

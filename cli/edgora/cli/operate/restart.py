@@ -13,7 +13,6 @@ from edgora.wire.ledger.restarts import Ticket
 if TYPE_CHECKING:
     from edgora.ports.consensus import ConsensusStatus
 
-__all__ = ["consortium_restart"]
 
 _RESTARTED = "the ledger has restarted; it takes tasks again once the contract has followed, as `edgora status` shows"
 

@@ -13,8 +13,6 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.tasks.environments import SCIENCE
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES, WASI
 
-__all__ = ["app_commands"]
-
 runtime_app = typer.Typer(
     help="List, install and serve the runtimes that nodes on this machine offer.", no_args_is_help=True
 )

@@ -21,16 +21,6 @@ if TYPE_CHECKING:
     from edgora.ports.chain import ServerView
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = [
-    "FolderOption",
-    "HomeOption",
-    "OwnerKeyOption",
-    "RegisteredServer",
-    "app_commands",
-    "ask_creation_block",
-    "load_genesis",
-    "open_server",
-]
 
 server_app = typer.Typer(help="Register a server, and withdraw its earnings and stake.", no_args_is_help=True)
 

@@ -28,8 +28,6 @@ from edgora.wire.chain.coins import format_ether
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["ensure_registered", "warn_if_endless"]
-
 _AMPLE_GAS = 2_000_000
 """Enough to register under the dearest rules, while offering twice the price of gas."""
 

@@ -16,8 +16,6 @@ from edgora.lab.demo.decisions import decisions
 from edgora.lab.demo.one_paper import Comparison, PaperRun
 from edgora.ue.records import TaskRecord
 
-__all__ = ["format_comparisons", "format_paper", "format_summary"]
-
 _MAX_LINES = 40
 _MAX_KERNELS = _MAX_DECISIONS = 8
 """Leave room on the screen for the first problems of any run."""

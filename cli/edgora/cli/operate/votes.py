@@ -14,7 +14,6 @@ from edgora.wire.urls import base_url
 if TYPE_CHECKING:
     from edgora.wire import rest
 
-__all__ = ["consortium_prefer", "consortium_sellers"]
 
 _Home = Annotated[Path | None, typer.Option("--home", help="Your validator's folder. It signs the vote.")]
 _Node = Annotated[str, typer.Option("--node", callback=base_url, help="Without --home: URL of a node to ask.")]

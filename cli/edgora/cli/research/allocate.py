@@ -25,19 +25,6 @@ from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "PAPER_NAMES",
-    "ProblemName",
-    "Seed",
-    "Settings",
-    "TraceFiles",
-    "app_commands",
-    "interruptible",
-    "parse_value",
-    "progress_limiter",
-    "settings_of",
-]
-
 _PROGRESS_INTERVAL_S = 0.5
 
 PAPER_NAMES = ", ".join(papers.names())

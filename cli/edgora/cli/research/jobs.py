@@ -29,7 +29,6 @@ from edgora.wire.urls import base_url, redact, shown_url
 if TYPE_CHECKING:
     import httpx2
 
-__all__ = ["app_commands"]
 
 Document = dict[str, Any]
 """A JSON object of the REST API: a request, a job or an event."""

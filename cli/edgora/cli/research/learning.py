@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from edgora.allocator.learn import Progress
     from edgora.allocator.learn.card import PolicyResult
 
-__all__ = ["LearnableProblem", "app_commands", "seed_range"]
 
 _MAX_SEEDS = 100_000
 

@@ -18,7 +18,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.allocator.reproduce.item import Setting
 
-__all__ = ["Device", "LibraryName", "bench_allocator", "bench_env", "bench_solvers", "limit_to_one_thread", "reproduce"]
 
 LibraryName = Annotated[
     str | None,

@@ -11,8 +11,6 @@ from edgora.client.tools import format_cost, format_money
 from edgora.wire import rest
 from edgora.wire.market.gas import max_settlement_fee
 
-__all__ = ["cost_of", "money_of", "telling_gas"]
-
 _MAY_PAY = frozenset(("OPEN", "ASSIGNED", "DONE", "FINAL", "CERTIFIED"))
 
 

@@ -9,8 +9,6 @@ from edgora.client import Client
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["warn_if_contract_ends", "warn_if_ledger_ends"]
-
 _LATEST_S = 2**40
 """The contract's times are below this, so a later one is a node's invention."""
 

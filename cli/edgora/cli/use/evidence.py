@@ -11,8 +11,6 @@ from edgora.client.tools import ProofDocument, unhex, with_payment
 from edgora.foundation.fsync import write_atomically
 from edgora.wire import rest
 
-__all__ = ["add_to_proof", "describe"]
-
 
 def describe(evidence: rest.TaskEvidence) -> str:
     return (

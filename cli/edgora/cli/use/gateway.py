@@ -16,8 +16,6 @@ from edgora.cli.output import announce_server, cli_command, progress
 from edgora.foundation.stopping import stop_on_signal
 from edgora.wire.errors import Refused
 
-__all__ = ["app_commands"]
-
 
 @cli_command(needs_extra="gateway")
 def gateway(

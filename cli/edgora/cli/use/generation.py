@@ -20,8 +20,6 @@ from edgora.reading.text import decode_text
 from edgora.reading.user_files import read_stream
 from edgora.wire.errors import Refused
 
-__all__ = ["app_commands"]
-
 _MAX_TEXT_BYTES = 2**22
 _CONTROL = re.compile("[\0-\x08\x0b-\x1f\x7f-\x9f]")
 _Model = Annotated[str, typer.Option("--model", help="A model that the servers have. The default is their largest.")]

@@ -33,8 +33,6 @@ from edgora.reading.user_files import read_file, read_stream
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.units import shown_price
 
-__all__ = ["Yes", "agreed_client", "app_commands"]
-
 _MAX_TEXT_BYTES = 2**30
 _WHERE = {"native": "natively", "sandbox": "in the sandbox"}
 

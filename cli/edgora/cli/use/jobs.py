@@ -17,8 +17,6 @@ from edgora.foundation.systems import shell_line
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 
-__all__ = ["Env", "Files", "OutDir", "ProgramCommand", "PublicFiles", "SubmitOptions", "takes_job", "words_of"]
-
 T = TypeVar("T")
 
 _WORDS: Final = "edgora.words"

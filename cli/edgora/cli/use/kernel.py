@@ -29,7 +29,6 @@ from edgora.wire.units import Fuel, Millis, Octets
 if TYPE_CHECKING:
     from edgora.compute.limits import RunResult
 
-__all__ = ["app_commands"]
 
 _SHOWN_BYTES: Final = 2**16
 _SHOWN_LINES: Final = 20

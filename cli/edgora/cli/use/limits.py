@@ -10,8 +10,6 @@ import typer
 
 from edgora.client.tools import LIMITS, Limits
 
-__all__ = ["LimitOptions", "Memory", "limit_option", "parameters_of", "takes_limits"]
-
 T = TypeVar("T")
 
 

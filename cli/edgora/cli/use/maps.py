@@ -23,8 +23,6 @@ from edgora.kernels.bundled import result_suffix
 from edgora.wire.errors import Refused
 from edgora.wire.units import shown_price
 
-__all__ = ["app_commands"]
-
 _STDOUT_SUFFIX = ".out"
 _SUFFIX = re.compile(r"\.(?:[A-Za-z][A-Za-z0-9]{0,7}|7z|3[a-z]{2})")
 """What names a file's type. The ends of "Apache-2.0" and "run.17" do not."""

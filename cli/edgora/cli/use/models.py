@@ -19,7 +19,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.client.model_tools import Arrays, ModelFile
 
-__all__ = ["model_app"]
 
 model_app = typer.Typer(help="Check an ONNX model, or save one from Hugging Face.", no_args_is_help=True)
 

@@ -10,8 +10,6 @@ from edgora.reading.user_files import read_file, read_stream
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
-__all__ = ["FILES_SUFFIX", "MAX_PROOF_BYTES", "read_input", "read_module"]
-
 FILES_SUFFIX = ".files"
 """That of the folder in which `edgora map` saves what a program wrote for one input."""
 MAX_PROOF_BYTES = 2**28

@@ -21,16 +21,6 @@ if TYPE_CHECKING:
     from edgora.adapters.chain.rpc_chain import RpcChain
     from edgora.wire.consortium.genesis import Genesis
 
-__all__ = [
-    "AcceptCode",
-    "ContractSession",
-    "YesFlag",
-    "format_time",
-    "open_address",
-    "open_contract",
-    "read_key",
-    "read_passphrase",
-]
 
 T = TypeVar("T")
 

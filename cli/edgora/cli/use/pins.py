@@ -12,8 +12,6 @@ from edgora.cli.output import CommandResult, build_table, cli_command
 from edgora.client.tools import Pins, is_loopback_url, pin_name
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = ["app_commands"]
-
 pins_app = typer.Typer(help="List and forget the consortia that you trust.", no_args_is_help=True)
 
 

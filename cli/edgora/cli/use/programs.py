@@ -18,20 +18,6 @@ from edgora.client.tools import exact_price, format_bytes, format_money, format_
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
-__all__ = [
-    "STDOUT",
-    "Saved",
-    "build_program",
-    "check_out_dir",
-    "exit_status_of",
-    "is_short_text",
-    "plan_table",
-    "print_streams",
-    "save_result",
-    "takers",
-    "write_stdout",
-]
-
 STDOUT = Path("-")
 _MAX_SHOWN_BYTES = 2**20
 """The most output that goes to a terminal or into a JSON document."""

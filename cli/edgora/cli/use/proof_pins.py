@@ -16,8 +16,6 @@ from edgora.foundation.decoding import prepared
 from edgora.reading.user_files import open_text
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["PinVerdict", "compare_with_pins", "genesis_of_map"]
-
 _MAX_HEADER_CHARS = 2**24
 _CAUTION = "Anybody can found one: compare its id with one that you trust, or give that as --genesis-id."
 

@@ -9,8 +9,6 @@ from edgora.wire.chain.settlement import lock_key
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused
 from edgora.wire.market.transactions import OfferOpened
 
-__all__ = ["refund_locks"]
-
 
 def refund_locks(contract: ContractSession, task: str | None, *, yes: bool) -> CommandResult:
     """Refund the lock of `task`, or without one all locks of the session's key. Raises if none has ended."""

@@ -70,23 +70,6 @@ from edgora.foundation.systems import shell_line
 from edgora.wire.errors import Refused
 from edgora.wire.urls import redact
 
-__all__ = [
-    "Outputs",
-    "ProofFile",
-    "RawFlag",
-    "ResultFile",
-    "WaitTimeout",
-    "app_commands",
-    "check_writable",
-    "connection_options",
-    "kernel_work",
-    "print_log",
-    "print_result",
-    "timeout_options",
-    "write_results",
-]
-
-
 ResultFile = Annotated[
     Path | None,
     typer.Option(

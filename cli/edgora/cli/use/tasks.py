@@ -45,8 +45,6 @@ from edgora.foundation.decoding import prepared
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NotFound, Refused
 
-__all__ = ["app_commands"]
-
 _SHOWN_ID_LENGTH = 14
 """How much of a task id `tasks list` shows: "0x" and 12 hex digits."""
 

@@ -8,8 +8,6 @@ from rich.segment import ControlType
 from edgora.cli.output import print_wrapped, progress
 from edgora.client import Tell
 
-__all__ = ["Timeline", "end_progress"]
-
 _KEPT_STAGES = frozenset(("trust", "resumed", "raised", "repeated", "lost", "stranded", "disputed", "interrupted"))
 """What bears on the user's money or trust. It stays on the screen."""
 _LOGGED_STAGES = frozenset(("task", "waiting", "installing", "cancelling", "exit"))

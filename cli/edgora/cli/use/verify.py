@@ -34,8 +34,6 @@ from edgora.wire.errors import EdgoraError, Refused, WireError
 from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
-__all__ = ["app_commands"]
-
 
 @cli_command()
 def verify(

@@ -34,8 +34,6 @@ from edgora.wire.chain.coins import format_ether, parse_address, parse_wei
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Conflict, EdgoraError, Refused, RuleRefused, Unavailable
 
-__all__ = ["app_commands"]
-
 wallet_app = typer.Typer(help="Deposit money, check your balance, and withdraw.", no_args_is_help=True)
 
 _MIN_DEPOSIT_WAIT_S = 120

@@ -9,8 +9,6 @@ from edgora.reading import quantities
 from edgora.reading.tables import HeadLine, Table
 from edgora.wire.errors import Refused
 
-__all__ = ["SECONDS", "Columns", "Layout", "Role", "find_layout", "name_and_unit"]
-
 Role = Literal["who", "time", "date", "x", "y", "latitude", "longitude"]
 Columns = Mapping[Role, str | int]
 """A heading, or a number from 1. An empty text says that there is no such column."""

@@ -8,8 +8,6 @@ from xml.parsers import expat
 from edgora.city.tracks.points import DEGREES, FIELD, Found, Rows, number, seconds
 from edgora.wire.errors import Refused
 
-__all__ = ["read_xml"]
-
 _POINTS = frozenset(("trkpt", "rtept", "wpt"))
 _SUMO_IN_DEGREES = re.compile(r'<fcd-output\.geo value="(true|1)"')
 """SUMO repeats its options in a comment."""

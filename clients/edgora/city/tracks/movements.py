@@ -10,8 +10,6 @@ from itertools import chain, pairwise
 from edgora.city.tracks.points import FIELD, Found, Rows, number
 from edgora.wire.errors import Refused
 
-__all__ = ["is_ns2", "read_bonnmotion", "read_ns2"]
-
 _NS2 = re.compile(
     r'(?:\$ns_? at (?P<at>\S+) " ?)?\\?\$node_\((?P<node>\d{1,9})\) '
     r'(?:set (?P<axis>[XYZ])_ (?P<value>[^ ";]+)|setdest (?P<x>\S+) (?P<y>\S+) (?P<speed>[^ ";]+))[ ";]*'

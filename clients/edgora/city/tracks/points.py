@@ -9,20 +9,6 @@ from edgora.reading.times import TIME_FIX, parse_time
 from edgora.wire.errors import Refused
 from edgora.wire.numerals import to_float
 
-__all__ = [
-    "DEGREES",
-    "FIELD",
-    "LEAST_UNIX_S",
-    "METRES",
-    "Found",
-    "PlaceRow",
-    "Rows",
-    "Unit",
-    "largest",
-    "number",
-    "seconds",
-]
-
 FIELD = "city.mobility"
 DEGREES = "degrees"
 METRES = {"m": 1.0, "km": 1e3, "cm": 1e-2, "mm": 1e-3, "ft": 0.3048, "mi": 1609.344}

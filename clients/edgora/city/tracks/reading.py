@@ -18,8 +18,6 @@ from edgora.foundation.wording import three_digits
 from edgora.reading.tables import Table, read_whole
 from edgora.wire.errors import Refused
 
-__all__ = ["MAX_BYTES", "PlaceTable", "Tracks", "project", "read_place_table", "read_tracks"]
-
 MAX_BYTES = 128 * 2**20
 """The largest file or folder, after decompression: some three million positions."""
 _EARTH_M = 6_371_000.0

@@ -10,8 +10,6 @@ from edgora.city.tracks.points import LEAST_UNIX_S
 from edgora.reading.names import check_spellings, name_key
 from edgora.wire.errors import Refused
 
-__all__ = ["NOBODY", "Recording", "find_senders", "on_tracks_clock", "recordings_of"]
-
 NOBODY = -1
 """The sender of a task whose person has a track, but none of the workload's phones."""
 _FIELD = "workloads.arrivals.sender"

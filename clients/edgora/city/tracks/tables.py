@@ -17,8 +17,6 @@ from edgora.reading.tables import Table
 from edgora.reading.times import CLOCK, after_midnights
 from edgora.wire.errors import Refused
 
-__all__ = ["read_table"]
-
 _log = logging.getLogger(__name__)
 _NUMBER = re.compile(r"[-+]?(\d{1,30}\.?\d*|\.\d+)([eE][-+]?\d\d?)?")
 _LIKE_A_TIME = re.compile(r".*(time|date|zeit|epoch|step|frame|tick|slot|second|minute|hour|edat)s?|time(?!zone).*")

@@ -11,8 +11,6 @@ from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import OverBudget, Refused, TooMany
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["Bill", "Budget", "BudgetHeld", "BudgetSpent", "Hold", "NamedBill", "Spending", "require_budget"]
-
 _RETRY_S = 2
 
 

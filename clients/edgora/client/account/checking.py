@@ -2,8 +2,6 @@
 
 from edgora.wire.errors import Refused
 
-__all__ = ["UNCHECKED_FIX", "Trusting", "checked_verify"]
-
 UNCHECKED_FIX = "give verify=False to accept one server's word"
 
 

@@ -13,8 +13,6 @@ from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.errors import Refused
 from edgora.wire.units import Address
 
-__all__ = ["leave", "other_region_address", "withdraw"]
-
 _ORDER_VALIDITY_S = 600
 """How long a signed exit order stays valid."""
 _POST_TIMEOUT_MS = 60_000

@@ -10,8 +10,6 @@ from edgora.client.network.steps import Flow, Together
 from edgora.wire import rest
 from edgora.wire.market.gas import max_settlement_fee
 
-__all__ = ["Payment", "highest_fee", "look_up_payments"]
-
 _FIRST_GROUP, _LARGEST_GROUP = 2, 16
 
 

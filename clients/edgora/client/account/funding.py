@@ -21,8 +21,6 @@ from edgora.wire.errors import DepositShort, Unavailable, Unknown
 from edgora.wire.market.gas import max_settlement_fee
 from edgora.wire.market.transactions import Offer, VoucherPart
 
-__all__ = ["CLOCK_SLACK_S", "attested", "deposit", "fund", "require_near_clock", "sign_voucher"]
-
 CLOCK_SLACK_S = 5
 """The allowance for clock skew in the expiry times of vouchers, and of locks (money set aside for one task)."""
 _MAX_CLOCK_LEAD_MS = 86_400_000

@@ -10,8 +10,6 @@ from edgora.client.network.steps import Flow, UnixTime
 from edgora.wire.errors import EdgoraError, NotFound
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["hold_money", "update_budget"]
-
 _UNDECIDED_STATES = frozenset(("OPEN", "ASSIGNED", "DONE"))
 _CLOCK_SLACK_MS = 60_000
 

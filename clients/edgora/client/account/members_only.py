@@ -8,8 +8,6 @@ from edgora.client.account.sellers import Seller
 from edgora.client.account.session import Session
 from edgora.wire.errors import NoServers, NoSource
 
-__all__ = ["live_members", "no_member_error"]
-
 
 def live_members(session: Session, live: Sequence[Seller], order: Order) -> list[Seller]:
     """Raises NoSource if the order names a stranger as its source, and NoServers if no member takes tasks."""

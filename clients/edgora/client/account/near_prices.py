@@ -15,8 +15,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["can_afford", "is_notable", "may_stay_near", "short_fuel"]
-
 _NOTABLE_SHARE = 100
 
 

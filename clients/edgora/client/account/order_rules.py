@@ -15,8 +15,6 @@ from edgora.wire.market.transactions import MAX_RUN_MS, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, shown_price
 
-__all__ = ["auditors_needed", "check_auditable", "check_checkable", "check_deadline", "check_limits", "gets_long_offer"]
-
 _MAX_LONG_PRICE = 2**32 - 1
 """The highest fine price of a `LongOffer`. A higher whole price still fits the short one."""
 

@@ -19,19 +19,6 @@ from edgora.wire.tasks.environments import signed_ms
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 from edgora.wire.units import FINE_PER_WHOLE, Digest, Wei, fine_price, whole_price
 
-__all__ = [
-    "LOWEST",
-    "Order",
-    "Price",
-    "Quote",
-    "draft_offer",
-    "exact_limit",
-    "exact_price",
-    "module_digest",
-    "module_name",
-    "quoted_price",
-]
-
 Price = int | Decimal | float | str
 """Gwei per Mfuel, with at most three decimals."""
 LOWEST = "lowest"

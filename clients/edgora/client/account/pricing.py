@@ -20,8 +20,6 @@ from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import LongOffer, Offer
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, cost_wei, shown_price
 
-__all__ = ["able_to_run", "choose_price", "find_takers", "settlement_fee"]
-
 _MAX_PRICE_FACTOR = 2
 """The default `max_price` as a multiple of the median ask, including the median fee for forwarding the input."""
 

@@ -34,8 +34,6 @@ from edgora.wire.market.transactions import MAX_RUN_MS, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 from edgora.wire.units import Wei
 
-__all__ = ["LEDGER_MS", "compute_quote", "most_fuel", "quote"]
-
 _DESIRED_FACTOR = 2
 """The default `desired_ms` as a multiple of the expected time. A server that takes longer counts as slow."""
 _PATIENCE_MS = 60_000

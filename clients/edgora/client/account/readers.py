@@ -11,17 +11,6 @@ from edgora.client.keys.trust import hex0x
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "ANY",
-    "MEMBERS",
-    "checked_servers",
-    "is_member",
-    "is_unnamed_stranger",
-    "may_read",
-    "members_or_all",
-    "sources_among",
-]
-
 MEMBERS, ANY = "members", "any"
 
 

@@ -14,8 +14,6 @@ from edgora.client.network.steps import Flow, Http, Pause, Together
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoRoute, NotFound
 
-__all__ = ["agreed_report"]
-
 T = TypeVar("T", bound=Hashable)
 
 _PAUSES_MS = (0, 500, 2_000)

@@ -12,8 +12,6 @@ from edgora.wire.market.transactions import Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["Seller", "advertisers", "auditors_among", "live_sellers", "members_among", "validators_among"]
-
 
 class Seller(NamedTuple):
     """A server that has an advert."""

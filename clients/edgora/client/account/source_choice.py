@@ -13,8 +13,6 @@ from edgora.client.network.surveys import await_nearest
 from edgora.wire.errors import EdgoraError, NoSource, Unavailable
 from edgora.wire.urls import shown_url
 
-__all__ = ["choose_source", "nearest_first"]
-
 
 def nearest_first(session: Session, sellers: Sequence[Seller]) -> Flow[list[Seller]]:
     """Return the sellers that are among the given nodes, in the order of their round trips.

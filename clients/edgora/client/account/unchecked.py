@@ -7,8 +7,6 @@ from dataclasses import dataclass, field
 from edgora.client.keys.trust import Untrusted
 from edgora.wire.market.transactions import Offer, OfferFlag
 
-__all__ = ["UncheckedResults"]
-
 _MOST = 50_000
 """Minutes of results at the platform's highest rate. An audit usually ends within seconds."""
 

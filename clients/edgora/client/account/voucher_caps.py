@@ -24,8 +24,6 @@ from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.market.state_records import AccountTotals, account_key, read_record
 from edgora.wire.market.transactions import VoucherPart
 
-__all__ = ["MAX_RAISES", "VoucherCaps"]
-
 MAX_RAISES = 4
 _BACKOFF_MS = (500, 2_000, 8_000)
 """The longest pause after each raise that was refused, so that racing processes seldom need the last one."""

@@ -16,8 +16,6 @@ from edgora.wire.ledger.application import LEDGER_KEY_PREFIX
 from edgora.wire.ledger.blocks import Upgrade
 from edgora.wire.versions import WORKING_VERSION, check_working
 
-__all__ = ["require_working_rules"]
-
 _UPGRADES_KEY = LEDGER_KEY_PREFIX + b"upgrades"
 _LOOKS, _PAUSE_MS = 10, 300
 """A decided upgrade is awaited briefly, because the certified state lags behind the nodes' own."""

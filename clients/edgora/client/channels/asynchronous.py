@@ -17,8 +17,6 @@ from edgora.client.raising import contextmanager, fix_shown
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 
-__all__ = ["MAX_UNDER_WAY", "AsyncChannel", "ChannelBase"]
-
 MAX_UNDER_WAY = 256
 """A further call waits before its arguments are encoded."""
 

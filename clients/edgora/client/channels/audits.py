@@ -23,8 +23,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.channels import MAX_CALLS, ChannelOutput
 from edgora.wire.market.transactions import Dispute, LongOffer, Refute
 
-__all__ = ["Filed", "audit", "dispute", "is_overturned", "repeat", "wrong_answers"]
-
 _log = logging.getLogger("edgora.channel")
 _TRIES = 3
 _LANE = 2

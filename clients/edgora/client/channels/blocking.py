@@ -22,8 +22,6 @@ from edgora.client.raising import fix_shown
 from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
-__all__ = ["Channel", "in_own_thread"]
-
 T = TypeVar("T")
 
 

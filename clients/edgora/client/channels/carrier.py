@@ -21,8 +21,6 @@ from edgora.wire.market.channels import MAX_CALL_BYTES, CallResult
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["CallTrace", "NotSent", "PackCarrier", "PendingCall"]
-
 
 class NotSent(Exception):
     """A call was no longer wanted when a pack could take it."""

@@ -15,8 +15,6 @@ from edgora.client.tasks.delivery import Delivery, NoResult
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Checks"]
-
 _DISPUTABLE_MS = 10_000
 """For so long a pack can be disputed, unless batches are more frequent."""
 

@@ -28,8 +28,6 @@ from edgora.wire.market.times import HAND_BACK_MS
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["Dispatcher"]
-
 _log = logging.getLogger("edgora.channel")
 _Slot = Slot[PendingCall]
 _Ending = Literal["closed", "lost", "outage"]

@@ -22,8 +22,6 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.generation import FRAME_HEAD
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["GROUP_BYTES", "FreshRuns", "ResidentFunction", "form_of", "frames_of", "piece_spans"]
-
 GROUP_BYTES = 2**16
 """The most input of the calls under one signature, and the most output that is expected of them."""
 _GROUP = b"\2"

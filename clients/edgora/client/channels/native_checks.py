@@ -18,8 +18,6 @@ from edgora.wire.market.channels import CallResult
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import signed_ms
 
-__all__ = ["Agree", "are_same", "compare"]
-
 Agree = Callable[[Batch, bytes, bytes], bool]
 """Compares two servers' frames for one value of a function."""
 _TRIES = 3

@@ -47,8 +47,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 from edgora.wire.tasks.snippets import leave_out
 
-__all__ = ["Pack", "PackTerms"]
-
 _POLL_MS = BEAT_MS // 2
 _SILENT_POLLS = 6
 """After so many polls without a byte from a server that owes an answer, the client checks its own link."""

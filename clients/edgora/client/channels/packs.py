@@ -31,8 +31,6 @@ from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.channels import decode_greeting
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["ClientAccess", "Packs"]
-
 _PATIENCE_MS = 120_000
 _ASSIGNMENT_S = 30.0
 _FILING_S = 2.0

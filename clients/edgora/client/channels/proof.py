@@ -17,8 +17,6 @@ from edgora.client.tasks.stored.database import writing
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
 
-__all__ = ["ChannelProof"]
-
 
 class ChannelProof:
     def __init__(self, name: str) -> None:

@@ -16,8 +16,6 @@ from typing import Generic, Literal, NamedTuple, Protocol, TypeVar
 from edgora.client.maps.sizing import Unit
 from edgora.client.tasks.losses import Losses
 
-__all__ = ["MAX_SENT", "PACK_S", "Action", "Call", "Carrier", "PackState", "Schedule", "Slot"]
-
 PACK_S = 8.0
 """How long after its first call a pack is renewed."""
 MAX_SENT = 64

@@ -6,8 +6,6 @@ from edgora.client.maps.modules import ModuleWork
 from edgora.client.maps.work import Computation
 from edgora.client.programs.findings import Difference
 
-__all__ = ["SentValues"]
-
 
 class SentValues:
     """What one channel was opened with. Threads may share it."""

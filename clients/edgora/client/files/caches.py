@@ -2,8 +2,6 @@
 
 import re
 
-__all__ = ["is_cache"]
-
 _CACHE_FOLDER = re.compile(r"(?i)(cache(s|_?dir|__)?|(^|/)joblib)/")
 """`functions.guest.watch` has it too."""
 

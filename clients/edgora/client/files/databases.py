@@ -11,19 +11,6 @@ from urllib.parse import quote
 
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "JOURNAL_SUFFIXES",
-    "MAGIC",
-    "Error",
-    "Snapshot",
-    "has_journal",
-    "is_in_wal_mode",
-    "is_journal",
-    "merge_journals",
-    "restore",
-    "sqlite_uri",
-]
-
 Error = sqlite3.Error
 # The formats are those of https://www.sqlite.org/fileformat2.html.
 MAGIC = b"SQLite format 3\0"

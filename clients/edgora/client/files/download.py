@@ -14,8 +14,6 @@ from edgora.crypto.seal import Envelope, SealError
 from edgora.wire.errors import EdgoraError, Refused, Unavailable, WireError
 from edgora.wire.tasks.files import Manifest, chunk_path, manifest_path
 
-__all__ = ["download_result"]
-
 _PASSES = 4
 _PAUSE_MS = 500
 _HEDGE_MS = 5_000

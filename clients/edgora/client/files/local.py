@@ -21,8 +21,6 @@ from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.tasks.files import CHUNK_BYTES, MAX_CHUNKS, chunk_count
 from edgora.wire.tasks.inputs import MAX_PATHS
 
-__all__ = ["Databases", "Entry", "InMemory", "LocalFile", "Version", "wait_for_next_tick"]
-
 Databases = Literal["none", "open", "all"]
 """Which SQLite databases travel as a `Snapshot`: none, those with a journal, or also closed ones in WAL mode."""
 

@@ -24,8 +24,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.imports import PACKAGES
 from edgora.wire.tasks.inputs import MAX_PATH_BYTES, MAX_PATHS, TEMP_FOLDER
 
-__all__ = ["OURS", "STAND_IN", "Outputs", "Report", "Unfinished", "enclosing", "some"]
-
 OURS = (".edgora", PACKAGES, TEMP_FOLDER)
 """The folders at a task's root that are not the user's."""
 _MARK = b"\xff" + sha256(b"a stand-in").hexdigest()[:16].encode() + b": name this file in files=\n"

@@ -16,8 +16,6 @@ from edgora.foundation.systems import portable_path
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import TEMP_FOLDER
 
-__all__ = ["OutputPaths", "Places", "without_report"]
-
 OutputPaths = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 _OURS, _MOVED, _REPORT = ".edgora", ".edgora/written/", ".edgora/report"
 """The guest has the last two as `MOVED` and `REPORT`."""

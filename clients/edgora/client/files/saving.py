@@ -10,8 +10,6 @@ from pathlib import Path, PureWindowsPath
 from edgora.foundation.fsync import write_atomically
 from edgora.wire.errors import Refused
 
-__all__ = ["checked_path", "has_content", "is_start_of", "is_unsafe", "replace_file", "save_files", "update_file"]
-
 _BLOCK_BYTES = 2**20
 
 

@@ -6,8 +6,6 @@ from typing import TypeVar
 from edgora.client.network.steps import Flow, InThread, Now, Tell
 from edgora.wire.tasks.files import MAX_RUN_CHUNKS, reuse_chunk_memory, run_from
 
-__all__ = ["CHUNK_TIMEOUT_MS", "Meter", "Window", "in_thread", "shown_bytes"]
-
 T = TypeVar("T")
 CHUNK_TIMEOUT_MS = 20_000
 """How long the transfer of a chunk may stand still."""

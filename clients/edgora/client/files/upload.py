@@ -24,8 +24,6 @@ from edgora.wire.rest.files import StoredFile
 from edgora.wire.tasks.files import CHUNK_BYTES, MEDIA_TYPE, Manifest, chunk_count, chunk_path, file_path
 from edgora.wire.urls import redact
 
-__all__ = ["Uploaded", "find_holder", "find_source", "upload_files"]
-
 _CONFIRMED_MS = 60_000
 """How long a node's word that it has a file is relied on; half of the time for which it promises to keep it."""
 _MAX_CONFIRMED = 4_096

@@ -8,8 +8,6 @@ from weakref import WeakValueDictionary
 
 from edgora.client.files.local import InMemory, LocalFile
 
-__all__ = ["LARGE_BYTES", "pieces_of", "uploads_of"]
-
 LARGE_BYTES = 256 * 1024
 """Below this, the requests for a file would take longer than to send the value again."""
 _BORROWED_BYTES = 32 * 2**20

@@ -6,8 +6,6 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-__all__ = ["array_among", "is_writable_map", "lacks_numpy", "names_used_as_numpy", "overlaps_earlier"]
-
 _WITHOUT_NUMPY = frozenset(("copy", "data", "dtype", "nbytes", "ndim", "shape", "size", "tobytes", "tolist"))
 _STAND_IN = re.compile(r"without numpy|has no numpy|'Array'|\"Array\"|not Array")
 

@@ -89,8 +89,6 @@ from edgora.client.raising import contextmanager
 from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
-__all__ = ["PROTOCOL", "UNSENDABLE_FIX", "Capture", "capture", "sent_as_none"]
-
 PROTOCOL = 5
 UNSENDABLE_FIX = "make it inside the function, or pass plain data"
 _withheld = ContextVar[Collection[int]]("withheld", default=())

@@ -15,8 +15,6 @@ from edgora.client.functions.guest.lasting import Noted
 from edgora.client.functions.reducers import needs_taking_apart, reduce_instance, reduce_known
 from edgora.crypto.files import checksum
 
-__all__ = ["ChangeWatch", "WatchedValue"]
-
 
 class ChangeWatch:
     """Variables and files as they were when they were added."""

@@ -19,15 +19,6 @@ from typing import Any
 from edgora.client.functions.guest import classes as guest
 from edgora.client.functions.guest.instances import content_of
 
-__all__ = [
-    "annotations_of",
-    "is_data_class",
-    "optional_methods",
-    "portable_annotations",
-    "reduce_class",
-    "registrations",
-]
-
 _BOOKKEEPING = frozenset(
     (
         *("__module__", "__slots__", "__slotnames__", "__firstlineno__", "__static_attributes__", "_abc_impl"),

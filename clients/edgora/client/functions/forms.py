@@ -13,22 +13,6 @@ from typing import Any, NoReturn
 
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "Allowance",
-    "Form",
-    "Missing",
-    "UnusableAttribute",
-    "array_of",
-    "exactly",
-    "is_library_type",
-    "list_of",
-    "malformed",
-    "named_tuple",
-    "of",
-    "private",
-    "require",
-]
-
 Form = Callable[[Any], object]
 """Tells whether a field is what a builder expects."""
 

@@ -4,8 +4,6 @@ import pickle
 from collections.abc import Iterable
 from hashlib import sha256
 
-__all__ = ["note_sent", "was_sent"]
-
 _MOST_REMEMBERED = 256
 _sent: dict[int, tuple[object, bytes]] = {}
 """By id. Each is kept, so that no other gets that id."""

@@ -19,8 +19,6 @@ from edgora.client.functions.guest import instances
 from edgora.client.functions.imports import Mentions
 from edgora.client.functions.opaque import Opaque
 
-__all__ = ["OPTIONS", "Handed", "is_of_sklearn", "parts_of"]
-
 OPTIONS = frozenset(
     ("kw_args", "inv_kw_args", "_kwargs", "kernel_params", "metric_params", "effective_metric_params_", "fun_args")
 )

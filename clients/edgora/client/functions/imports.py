@@ -16,20 +16,6 @@ from edgora.client.functions.array_uses import names_used_as_numpy
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.missing_modules import LEFT_OUT, ONLY_NATIVE, REMOVED
 
-__all__ = [
-    "COMPUTED",
-    "Import",
-    "Mentions",
-    "NeedsNative",
-    "Uses",
-    "check_import",
-    "check_name",
-    "not_installed",
-    "origin_of",
-    "spec_of",
-    "uses_of",
-]
-
 _THREADS = "the sandbox has one thread", ""
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
 _NETWORK = "a task has no network", "do that part at home, and pass the data as an argument or by files="

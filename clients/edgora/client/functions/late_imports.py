@@ -15,8 +15,6 @@ from edgora.client.raising import add_note
 from edgora.foundation.quiet_parsing import parse_quietly
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["note_not_repeated", "wanted_after"]
-
 _MISSING = re.compile(r"^ModuleNotFoundError: No module named '_?(\w+)", re.MULTILINE)
 _FRAME = re.compile(rf'^  File "/{re.escape(FOLDER)}/([^"\n]+\.py)"', re.MULTILINE)
 _MAX_FILES = 32

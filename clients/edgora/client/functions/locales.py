@@ -7,8 +7,6 @@ from collections.abc import Collection, Iterator
 from edgora.client.functions.imports import COMPUTED, Mentions
 from edgora.client.programs.findings import Difference
 
-__all__ = ["locale_differences"]
-
 _NAMES_IN_DATES = re.compile(r"%[-^#]?[aAbBchprxX]")
 _LOCAL_NUMBER = re.compile(r"^(.?[<>=^])?[-+ z#\d.]*n$|:(.?[<>=^])?[-+ z#\d.]*(\{\w*\}[.\d]*)*n\}")
 """The format `n`, alone or in a field."""

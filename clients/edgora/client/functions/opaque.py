@@ -11,8 +11,6 @@ from typing import Any, NoReturn
 from edgora.client.functions.forms import UnusableAttribute
 from edgora.client.functions.guest.pickles import unpickled
 
-__all__ = ["Opaque", "part_of"]
-
 _is_loading = ContextVar("is_loading", default=False)
 
 

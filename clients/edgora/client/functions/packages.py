@@ -20,8 +20,6 @@ from edgora.client.programs.environments import Wanted
 from edgora.wire.errors import Refused
 from edgora.wire.tasks import imports
 
-__all__ = ["FOLDER", "Packages", "import_fuel"]
-
 FOLDER = imports.PACKAGES
 _FUEL_PER_SOURCE_BYTE, _MAX_IMPORT_FUEL = 4_000, 60 * 10**9
 """What compiling and running a module takes. Of a large package only a part is imported: sympy takes half the maximum."""

@@ -13,8 +13,6 @@ from contextlib import suppress
 
 from edgora.foundation.quiet_parsing import parse_quietly
 
-__all__ = ["typed_statements"]
-
 _MAX_INPUT_BYTES = 2**22
 _MAX_CONTINUATIONS = 200
 """How many unindented lines a statement may have, such as those of a long string."""

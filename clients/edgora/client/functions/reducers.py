@@ -24,8 +24,6 @@ from edgora.client.functions.guest import calls, classes, instances
 from edgora.client.functions.imports import NeedsNative
 from edgora.foundation.systems import portable_path
 
-__all__ = ["Call", "by_name", "needs_taking_apart", "reduce_instance", "reduce_known", "reduce_windows_function"]
-
 _OF_THE_PROCESS = ((os, "environ"), (sys, "stdin"), (sys, "stdout"), (sys, "stderr"))
 """These mean the task's own. A copy of the environment would give the user's secrets away."""
 _PICKLE_HOOKS = frozenset(

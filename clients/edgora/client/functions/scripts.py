@@ -18,8 +18,6 @@ from edgora.foundation.quiet_parsing import parse_quietly
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PYTHON
 
-__all__ = ["script_program"]
-
 _MAX_SOURCE_BYTES = 2**24
 
 

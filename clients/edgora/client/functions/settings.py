@@ -24,15 +24,6 @@ from edgora.client.programs.findings import Difference
 from edgora.foundation.quiet_parsing import parse_quietly
 from edgora.foundation.warning_filters import is_ours
 
-__all__ = [
-    "assigned_settings",
-    "known_settings",
-    "logging_settings",
-    "seeded_generators",
-    "unsent_settings",
-    "warning_settings",
-]
-
 _USUAL_DEPTH = 1000
 """Python's own recursion limit."""
 _LARGEST_INT = 2**31 - 1

@@ -11,8 +11,6 @@ from typing import Any
 
 from edgora.crypto.files import checksum
 
-__all__ = ["SentObjects"]
-
 _VALUES = frozenset((str, bytes, tuple, frozenset))
 """Whether two equal ones are the same object differs from process to process, and the bytes of a call must not."""
 _NAMED = (type, ModuleType, FunctionType, BuiltinFunctionType)

@@ -26,8 +26,6 @@ from edgora.client.functions.prompts import typed_statements
 from edgora.foundation.quiet_parsing import QUIET_FILE, parse_quietly, quietly
 from edgora.wire.errors import Refused
 
-__all__ = ["Definition", "Source", "definition_of", "without_salted_hash"]
-
 _Node = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 _FILLERS = frozenset(("NOP", "EXTENDED_ARG", "PUSH_NULL"))
 """These depend on the text around a function, as does the choice between LOAD_METHOD and LOAD_ATTR."""

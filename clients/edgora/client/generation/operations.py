@@ -28,8 +28,6 @@ from edgora.wire.errors import EdgoraError, OverBudget, Refused
 from edgora.wire.tasks.generation import LongSpeechCall, Skill
 from edgora.wire.units import Wei
 
-__all__ = ["Generation"]
-
 _MOST_ALIKE = 4
 """A channel answers one call at a time. So requests that overlap get up to this many, and then wait in them."""
 _MOST_KEPT = 16

@@ -13,8 +13,6 @@ from numpy.typing import NDArray
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import SAMPLE_RATE, WINDOW_SAMPLES
 
-__all__ = ["AudioWindow", "Recording"]
-
 _OPTIONS: Final = {
     "format_whitelist": "wav,w64,mp3,mov,ogg,matroska,flac,aac,aiff,caf,amr,mpeg,mpegts,asf,avi,flv,au,ac3,eac3,"
     "dts,truehd,loas,wv,ape,tta,tak,mpc,mpc8,rm,voc,nistsphere,ircam,sox,dss,qcp,oma,dsf,nut,mxf",

@@ -19,8 +19,6 @@ from edgora.wire.tasks.generation import (
     Message,
 )
 
-__all__ = ["MAX_TOKENS", "TEMPERATURE", "ChatRequest", "Messages", "chat_request", "speech_request"]
-
 Messages = str | Sequence[Mapping[str, Any]]
 
 MAX_TOKENS, TEMPERATURE = 512, 0.3

@@ -8,8 +8,6 @@ from typing import Any, Literal, NamedTuple
 from edgora.client.methods import to_its_end
 from edgora.wire.units import Wei
 
-__all__ = ["ChatReply", "ChatStream", "Phrase", "Segment", "ToolCall", "Transcription"]
-
 
 class ToolCall(NamedTuple):
     """A model's request that you call one of your tools."""

@@ -14,7 +14,6 @@ from edgora.wire.units import Wei
 if TYPE_CHECKING:
     from edgora.client.generation.recordings import AudioWindow
 
-__all__ = ["transcribe_window"]
 
 _MOST_PARTS = 6
 """Each part of a window is paid as a whole one."""

@@ -8,8 +8,6 @@ from typing import Any
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import MAX_TOOLS, TOOL_NAME, FunctionCall, Tool, parse_object
 
-__all__ = ["ToolChoice", "Tools", "checked_text", "chosen_tools", "earlier_call", "present", "schema_text"]
-
 Tools = Sequence[Mapping[str, Any]]
 ToolChoice = str | Mapping[str, Any]
 

@@ -39,8 +39,6 @@ from edgora.wire.tasks.generation import (
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import ceil_div
 
-__all__ = ["Exchange", "Generated", "GenerationWork", "OnCost", "choose_model", "generating_models"]
-
 OnCost = Callable[[bytes, int], object]
 
 _TEMPLATE_TOKENS = 64

@@ -9,8 +9,6 @@ from pathlib import Path
 
 from edgora.foundation.systems import is_byte_locked, lock_byte, unlock_byte
 
-__all__ = ["Claims", "claims_of"]
-
 
 class Claims:
     """A set of names that also contains those of other living processes, if it has a file.

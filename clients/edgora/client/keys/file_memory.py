@@ -21,8 +21,6 @@ from edgora.crypto.files import KEY_BYTES
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.files import Manifest
 
-__all__ = ["FileMemory", "KnownFile"]
-
 _KEEP_S = 30 * 24 * 3600
 """How long an unused note is kept; well beyond the week for which servers keep an unused file."""
 _FAR_USES = b"far uses"

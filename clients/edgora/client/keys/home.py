@@ -22,8 +22,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused, WireError
 from edgora.wire.urls import HIDDEN, is_loopback, redact, without_userinfo
 
-__all__ = ["Pins", "edgora_home", "is_loopback_url", "journal_path", "open_key", "pin_name"]
-
 
 def edgora_home() -> Path:
     """Return the folder where the command line keeps keys, journals and pins."""

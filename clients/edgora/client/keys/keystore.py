@@ -20,8 +20,6 @@ from edgora.reading.text import decode_text, parse_json
 from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused, TooLarge
 
-__all__ = ["export_wallet", "import_wallet", "is_keystore", "load_signing_key", "stored_passphrase"]
-
 _SEALING_FIELD = "edgora_sealing_key"
 _PASSWORD_VARIABLE = "EDGORA_PASSWORD_FILE"  # noqa: S105 - the variable's name
 _MAX_KDF_STEPS = 2**23

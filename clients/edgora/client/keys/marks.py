@@ -6,7 +6,6 @@ from edgora.foundation.warning_filters import ignoring
 with ignoring(message="builtin type (Swig|swig)"):  # as in `crypto.sign`
     import wallycore
 
-__all__ = ["sign_marked"]
 
 _HEADER_ABOVE_V = 4
 """wallycore writes 31 plus the recovery id first, and Ethereum 27 plus that id last."""

@@ -20,8 +20,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Upload
 from edgora.wire.units import Address
 
-__all__ = ["Wallet", "read_secret_file", "write_secret_file"]
-
 
 def read_secret_file(path: Path) -> bytes:
     """Read a key file. Raises Refused if it is unreadable, or if other users have access to it."""

@@ -21,19 +21,6 @@ from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import RUNTIMES
 
-__all__ = [
-    "Mappable",
-    "NamedProof",
-    "ProofPath",
-    "ShowsProgress",
-    "budget_of",
-    "budget_within",
-    "kernel_driver",
-    "kernel_within",
-    "map_driver",
-    "work_of",
-]
-
 Mappable = Callable[..., Any] | Program | str | os.PathLike[str] | KernelWork | ProgramWork
 ShowsProgress = bool | Callable[[MapProgress], None] | None
 

@@ -21,8 +21,6 @@ from edgora.client.tasks.transactions import post_cancel
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError, RuleRefused
 
-__all__ = ["AsyncMap", "AsyncMaps"]
-
 T = TypeVar("T")
 _Pairs = AsyncGenerator[tuple[int, Any], None]
 

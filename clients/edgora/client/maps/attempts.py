@@ -83,8 +83,6 @@ from edgora.wire.errors import (
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["Accepted", "Attempts", "Checked", "Ended", "ShortOfMoney", "Withdrawn"]
-
 _LARGE_ITEM_BYTES = 2**20
 """The next map should know of a larger output, or its first task may be paid and lack space."""
 _NOTABLE_SHARE = 1_000

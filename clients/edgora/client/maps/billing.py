@@ -8,8 +8,6 @@ from edgora.client.tasks.delivery import Delivery
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.tasks.environments import plausible_fuel
 
-__all__ = ["compare_times"]
-
 _log = logging.getLogger("edgora.runtime")
 
 

@@ -26,8 +26,6 @@ from edgora.client.shell import now_ms
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Map", "Maps", "Source", "pull_from"]
-
 T = TypeVar("T")
 Source = Callable[[int], Pulled]
 

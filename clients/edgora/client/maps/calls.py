@@ -24,8 +24,6 @@ from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import NoLiveRuntime, Refused
 
-__all__ = ["Call", "CallWork", "FunctionWork", "function_work"]
-
 
 class Call(NamedTuple):
     function: Function

@@ -12,8 +12,6 @@ from concurrent.futures import Future
 from functools import cached_property, partial
 from typing import Any
 
-__all__ = ["is_dask_batch", "run_dask_batch"]
-
 _Submit = Callable[[tuple[Any, ...], dict[str, Any]], Future[Any]]
 _Capture = Callable[[Callable[..., Any]], _Submit]
 

@@ -38,21 +38,6 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import ceil_div
 
-__all__ = [
-    "SLICE_MS",
-    "Alone",
-    "Driver",
-    "Emit",
-    "MapFlow",
-    "Perform",
-    "Pull",
-    "Pulled",
-    "Settings",
-    "Shared",
-    "Spawn",
-    "Wait",
-]
-
 T = TypeVar("T")
 
 SLICE_MS = 50

@@ -21,8 +21,6 @@ from edgora.client.maps.progress import MapProgress
 from edgora.client.programs.program import Files
 from edgora.wire.errors import Refused
 
-__all__ = ["Executor", "open_clients", "when_done"]
-
 P = ParamSpec("P")
 T = TypeVar("T")
 

@@ -39,8 +39,6 @@ from edgora.wire.tasks.packs import PackInput
 from edgora.wire.tasks.runtimes import PAGE, WASI
 from edgora.wire.units import Wei, ceil_div
 
-__all__ = ["KernelCall", "KernelInput", "KernelResult", "KernelWork", "check_file", "largest_file", "quote_kernel"]
-
 _MAX_PICTURE_BYTES = 2**30
 """An upper bound on the size of a decoded picture, with four channels of 16 bits."""
 

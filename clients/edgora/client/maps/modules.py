@@ -18,8 +18,6 @@ from edgora.client.tasks.ticket import Ticket
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.packs import START_FUEL
 
-__all__ = ["ModuleWork"]
-
 
 class _Run(NamedTuple):
     result: Result

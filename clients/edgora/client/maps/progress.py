@@ -5,8 +5,6 @@ from dataclasses import dataclass
 
 from edgora.client.amounts import format_money, format_ms
 
-__all__ = ["Bar", "MapProgress", "has_screen"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MapProgress:

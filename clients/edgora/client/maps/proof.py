@@ -34,8 +34,6 @@ from edgora.wire.market.channels import MAX_CALLS, SUMMARY_BYTES, ChannelOutput,
 from edgora.wire.tasks.packs import PackOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
-__all__ = ["Header", "Part", "ProofWriter", "check_map_proof", "is_map_proof", "outputs_of"]
-
 T = TypeVar("T")
 
 _MAX_LINE_LENGTH = 3 * RUNTIMES[WASI].output_bytes // 2

@@ -11,8 +11,6 @@ from typing import Any, NamedTuple
 
 from edgora.client.network.steps import Done, Flow, InThread, OpenLock, ReadJournal, Step, Tell, WriteJournal, flow_of
 
-__all__ = ["Relay"]
-
 
 class _Request(NamedTuple):
     step: Step

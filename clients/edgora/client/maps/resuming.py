@@ -40,17 +40,6 @@ from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, result
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.foundation.decoding import prepared
 
-__all__ = [
-    "Interrupted",
-    "ResultFolder",
-    "adopt_released_run",
-    "interrupted_maps",
-    "is_dropped",
-    "recall",
-    "units_field",
-    "with_outgrown",
-]
-
 
 def units_field(start: int, units: Sequence[Unit]) -> str:
     return f"{start}:{len(units)}:{sha256(b''.join(unit.digest for unit in units)).hexdigest()[:32]}"

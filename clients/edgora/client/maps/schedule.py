@@ -20,8 +20,6 @@ from edgora.client.maps.sizing import PACK_BYTES, Place, Sizer, Unit
 from edgora.client.programs.ladder import AttemptLimits, Limit, Needs
 from edgora.client.tasks.losses import Losses
 
-__all__ = ["Action", "Attempt", "Ending", "Recalled", "Schedule", "Seen"]
-
 _HELD_BYTES = 64 * 2**20
 """The most input that waits or runs, and again the most results that wait for an earlier one."""
 _HELD_WINDOWS = 4

@@ -39,8 +39,6 @@ from edgora.wire.errors import EdgoraError, Refused, Unknown
 from edgora.wire.market.transactions import PAID_CODES, ResultCode
 from edgora.wire.units import Wei
 
-__all__ = ["PlannedWork", "RunDriver"]
-
 _MEASURED_CODES = PAID_CODES | {ResultCode.SLOW}
 """The endings that say something about what a module needs."""
 _STOP_WAIT_MS = 15_000

@@ -13,8 +13,6 @@ from edgora.wire.market.times import LONG_MS
 from edgora.wire.tasks.packs import MAX_RUNS, START_FUEL
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["PACK_BYTES", "PACK_MS", "Declared", "Measured", "Place", "Sizer", "Unit"]
-
 PACK_BYTES = 2**20
 """The most input of a pack. Tasks are uploaded one at a time, so a larger one would only delay the next."""
 _PACK_OUTPUT = 4 * 2**20

@@ -8,8 +8,6 @@ from edgora.client.account.session import Session
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import AcquireMutex, Flow, Http, Pause, Race, Step, Together
 
-__all__ = ["CLOSE_S", "until_first_wait", "warn_of_uncancelled"]
-
 _log = logging.getLogger("edgora.client")
 CLOSE_S = 2.0
 """How long closing waits for cancellations."""

@@ -24,8 +24,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput
 from edgora.wire.units import Wei
 
-__all__ = ["Computation", "Draft", "Form", "ProgramWork", "TaskFailed", "only", "unpacked_results"]
-
 T = TypeVar("T")
 Form = Literal["function", "module", "kernel", "model", "channel"]
 

@@ -10,8 +10,6 @@ from edgora.client.models.graphs import TensorInfo
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.models import ELEMENT_TYPES, STRING, Tensor, pack_tensors, unpack_tensors
 
-__all__ = ["Arrays", "check_shape", "checked", "pack", "uneven_axis", "unpack"]
-
 Arrays = Mapping[str, NDArray[Any]]
 
 _NUMBERS = {kind.name: number for number, kind in ELEMENT_TYPES.items()}

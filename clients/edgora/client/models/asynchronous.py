@@ -10,8 +10,6 @@ from edgora.client.models.operations import Models
 from edgora.client.models.results import Outputs
 from edgora.client.models.work import Batching
 
-__all__ = ["AsyncModel"]
-
 
 class AsyncModel(ModelBase):
     """Like `Model`. `AsyncClient.model` returns it."""

@@ -12,8 +12,6 @@ from edgora.client.models.operations import Models
 from edgora.client.models.results import Outputs, Where
 from edgora.client.models.work import Batching, ModelWork
 
-__all__ = ["Model", "ModelBase"]
-
 
 class ModelBase:
     """What the models of both clients share."""

@@ -31,8 +31,6 @@ from edgora.wire.tasks.classes import ModelClass, classes_of, is_class
 from edgora.wire.tasks.models import ModelCall
 from edgora.wire.tasks.runtimes import ONNX, PAGE
 
-__all__ = ["Caller", "ModelProgram"]
-
 _INLINE_BYTES = MAX_INPUT // 2
 """Tensors serve one task, so they travel with it. As a file they would take more requests."""
 _SIZED_BY_VALUES = frozenset(("Compress", "If", "Loop", "NonMaxSuppression", "NonZero", "Unique"))

@@ -21,24 +21,6 @@ from edgora.foundation.systems import user_cache
 from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "CARD",
-    "DEFAULTS",
-    "GRAPH",
-    "TOKENIZER",
-    "Card",
-    "Default",
-    "Picture",
-    "Purpose",
-    "cache_folder",
-    "cached_folder",
-    "folder_for",
-    "is_whole",
-    "purpose_of",
-    "read_card",
-    "ready_models",
-]
-
 Purpose = Literal["classify", "embed", "detect"]
 _Side = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 

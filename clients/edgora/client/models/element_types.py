@@ -10,8 +10,6 @@ import onnx
 from edgora.wire.tasks.models import ELEMENT_TYPES
 from edgora.wire.tasks.operators import LACKED_TYPES, OPERATORS
 
-__all__ = ["lacked_kernels"]
-
 
 def lacked_kernels(graph: onnx.GraphProto, opset: int) -> Iterator[tuple[str, str]]:
     """Yield pairs of operator and type. A value whose type does not follow from the standard is taken to be right."""

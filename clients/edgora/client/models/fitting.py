@@ -4,8 +4,6 @@ from PIL import Image
 
 from edgora.client.models.cards import Picture
 
-__all__ = ["fitted"]
-
 
 def fitted(image: Image.Image, picture: Picture) -> Image.Image:
     """Sizes are rounded down, as transformers does."""

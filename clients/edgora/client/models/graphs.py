@@ -24,8 +24,6 @@ from edgora.wire.tasks.models import ELEMENT_TYPES
 from edgora.wire.tasks.operators import IR_VERSION, LAST_OPSET, OPERATORS, OPSETS
 from edgora.wire.tasks.runtimes import ONNX, RUNTIMES
 
-__all__ = ["ModelFile", "TensorInfo", "external_files", "without_zipmap"]
-
 _NAMED = re.compile(r"(?!none$|unk$|dynamic$)[a-z_].*", re.IGNORECASE)
 """Other words, such as "?" and "None", stand for any length."""
 _OTHER_FORMATS = {

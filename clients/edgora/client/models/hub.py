@@ -22,8 +22,6 @@ from edgora.foundation.fsync import write_atomically
 from edgora.outbound.clients import describe, http_client
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["Repository", "is_hub_name"]
-
 _NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*(@[\w./-]+)?(:.+)?", re.ASCII)
 _PINNED = {default.name: default.revision for default in DEFAULTS.values()}
 _TIMEOUT_S = 30

@@ -5,8 +5,6 @@ from typing import NamedTuple
 from edgora.wire.tasks.models import model_pages
 from edgora.wire.tasks.runtimes import ONNX, PAGE, RUNTIMES
 
-__all__ = ["FirstOffer", "first_offer"]
-
 _FUEL_PER_BYTE = 600
 """An overestimate: unused fuel is free, and retries are not. ResNet-50 uses 100 for each byte, and DETR 400."""
 _LEAST_FUEL = 10**9

@@ -21,8 +21,6 @@ from edgora.client.programs.environments import SANDBOX
 from edgora.client.raising import fix_shown
 from edgora.wire.errors import Refused
 
-__all__ = ["Models"]
-
 T = TypeVar("T")
 MapT = TypeVar("MapT")
 MapT_contra = TypeVar("MapT_contra", contravariant=True)

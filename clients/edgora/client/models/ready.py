@@ -22,8 +22,6 @@ from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 from edgora.wire.units import Wei
 
-__all__ = ["Batches", "Ready", "ReadyModels", "Vectors", "check_threshold", "check_top", "open_photo"]
-
 _OUTPUTS = {"classify": {"scores"}, "detect": {"scores", "labels", "boxes"}, "embed": {"vectors"}}
 _BATCH_TOKENS = 2048
 """For MiniLM, half a second natively: long beside what the ledger adds, and short enough to keep all servers busy."""

@@ -14,8 +14,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Wei
 
-__all__ = ["Answer", "Box", "Found", "Label", "ModelSource", "Outputs", "Photo", "Where", "where_of"]
-
 T = TypeVar("T")
 ModelSource = str | os.PathLike[str]
 Photo = Any

@@ -8,8 +8,6 @@ from typing import Any, Literal
 
 import onnx
 
-__all__ = ["QUANTISING", "Rows", "follow_rows"]
-
 Rows = Literal["apart", "mixed", "unknown"]
 
 

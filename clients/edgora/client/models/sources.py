@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from edgora.client.models.convert import Saved
     from edgora.client.models.hub import Repository
 
-__all__ = ["Located", "ShowsDownload", "locate", "ready_folder", "version_of"]
 
 ShowsDownload = bool | Callable[[int, int], None] | None
 """Whether to show a bar on stderr, or a callback for the bytes done and due of each file. None: on a terminal only."""

@@ -27,8 +27,6 @@ from edgora.wire.tasks.packs import MAX_RUNS
 from edgora.wire.tasks.runtimes import ONNX
 from edgora.wire.units import Wei
 
-__all__ = ["Batching", "ModelWork"]
-
 Batching = bool | Literal["join"]
 
 _BATCH_MEMORY, _BATCH_OUTPUT = 256 * 2**20, 4 * 2**20

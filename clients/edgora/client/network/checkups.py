@@ -14,8 +14,6 @@ from edgora.client.network.refusals import Unreadable
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Together
 from edgora.wire import rest
 
-__all__ = ["MAX_SKEW_MS", "check_clocks", "checkup_if_due"]
-
 MAX_SKEW_MS = 2_000
 """Clocks that differ by less agree."""
 _TIMEOUT_MS = 3_000

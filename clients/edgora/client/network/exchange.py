@@ -11,8 +11,6 @@ from edgora.outbound.clients import MAX_REPLY_BYTES, ReplyTooLarge, describe
 from edgora.wire.errors import Refused
 from edgora.wire.urls import without_userinfo
 
-__all__ = ["FAILURES", "Logins", "ReplyBody", "unreachable"]
-
 FAILURES = (httpx2.HTTPError, httpx2.StreamError, httpx2.InvalidURL, UnicodeError)
 """What a request may raise. The last two come from URLs, which servers choose for themselves."""
 

@@ -13,8 +13,6 @@ from edgora.client.network.link import LARGE_REPLY_BYTES, Link, Transfer
 from edgora.client.network.probes import SILENCE_MS, LinkCheck, cause_of, is_from_node, is_login_page
 from edgora.client.network.steps import Http, Interrupted, LinkDown, Race, Reply, Unreachable
 
-__all__ = ["RaceSchedule"]
-
 _GRACE_MS = 500
 """How long to wait for more good answers after the first, and for a reply to show its rate."""
 _TICK_MS = 100

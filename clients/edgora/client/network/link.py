@@ -11,8 +11,6 @@ from statistics import median_low
 from edgora.client.network.nearness import TIE_MS
 from edgora.client.network.steps import Http
 
-__all__ = ["LARGE_REPLY_BYTES", "MIN_RATE", "Link", "Transfer"]
-
 MIN_RATE = 4_000
 """The lowest rate that counts as moving: half of a link of 64 kbit/s. Simultaneous transfers share it."""
 LARGE_REPLY_BYTES = 32_000

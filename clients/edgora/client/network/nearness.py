@@ -10,8 +10,6 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
 
-__all__ = ["TIE_MS", "FirstSurvey", "is_clearly_nearer", "ranked", "takes_first_place"]
-
 TIE_MS = 30
 """Round trips that differ by less are a near tie. So nothing is clearly nearer than a node that answers within it."""
 _STALL_MS = 250

@@ -27,25 +27,6 @@ from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
 
-__all__ = [
-    "PROBE_TIMEOUT_MS",
-    "SILENCE_MESSAGE",
-    "SLOW_MS",
-    "Nodes",
-    "Turn",
-    "ask",
-    "ask_several",
-    "connect",
-    "decode_reply",
-    "demote_node",
-    "enlist_standby",
-    "get",
-    "is_reachable",
-    "learn_epochs",
-    "shun_node",
-    "weak_quorum_size",
-]
-
 R = TypeVar("R")
 T = TypeVar("T")
 

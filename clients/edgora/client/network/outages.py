@@ -28,8 +28,6 @@ from edgora.client.network.steps import (
 )
 from edgora.wire.errors import NoAnswer
 
-__all__ = ["MAX_OFFLINE_MS", "probe", "through_outages"]
-
 T = TypeVar("T")
 
 MAX_OFFLINE_MS = 600_000

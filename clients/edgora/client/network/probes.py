@@ -16,8 +16,6 @@ from edgora.foundation.decoding import prepared
 from edgora.wire.problems import proxy_refusal
 from edgora.wire.rest.files import LinkProbe
 
-__all__ = ["SILENCE_MS", "LinkCheck", "cause_of", "is_from_node", "is_login_page", "probe_of"]
-
 SILENCE_MS = 4_000
 """After so long without an answer to any probe, and without any other byte, the client is offline."""
 _LONGEST_CHECK_MS = 40_000

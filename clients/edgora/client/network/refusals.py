@@ -4,8 +4,6 @@ from edgora.client.network.steps import Reply
 from edgora.wire.errors import EdgoraError, NotANode, NotFound, Unavailable
 from edgora.wire.problems import error_from_response, is_from_stranger, or_no_route
 
-__all__ = ["Unreadable", "error_of"]
-
 
 class Unreadable(Unavailable):
     """An answer is not the document that was asked for."""

@@ -12,33 +12,6 @@ from typing import Any, Literal, NamedTuple, TypeVar
 
 from edgora.wire.rest import Event
 
-__all__ = [
-    "AcquireMutex",
-    "Done",
-    "Entropy",
-    "Flow",
-    "Http",
-    "InThread",
-    "Interrupted",
-    "LinkDown",
-    "NextEvent",
-    "Now",
-    "OpenLock",
-    "Pause",
-    "Race",
-    "ReadJournal",
-    "ReleaseMutex",
-    "Reply",
-    "Step",
-    "Tell",
-    "TimeOnline",
-    "Together",
-    "UnixTime",
-    "Unreachable",
-    "WriteJournal",
-    "flow_of",
-]
-
 T = TypeVar("T")
 
 

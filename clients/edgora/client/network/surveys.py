@@ -14,8 +14,6 @@ from edgora.client.network.refusals import Unreadable
 from edgora.client.network.steps import Flow, Http, Now, Pause, Reply, Together
 from edgora.wire import rest
 
-__all__ = ["await_nearest", "measure", "survey_if_due"]
-
 _INTERVAL_MS = 7_000
 _NEAR_INTERVAL_MS = 30_000
 """The interval while the first node is near, so that only one that the user lists earlier could replace it."""

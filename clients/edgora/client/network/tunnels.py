@@ -11,8 +11,6 @@ from edgora.client.network.refusals import Unreadable
 from edgora.client.network.steps import Flow, Http, Unreachable
 from edgora.wire import rest
 
-__all__ = ["learn_tunnels"]
-
 
 def learn_tunnels(nodes: Nodes, infos: Sequence[tuple[str, rest.Info]], published: Mapping[int, str]) -> Flow[None]:
     """Update `nodes.tunnels` from what the nodes say of themselves. `published` has the ledger's URLs by server.

@@ -8,8 +8,6 @@ from typing import Any, TypeVar
 from edgora.client.network.nodes import Nodes, Turn
 from edgora.client.network.steps import Flow, Together
 
-__all__ = ["Turns"]
-
 T = TypeVar("T")
 
 

@@ -7,8 +7,6 @@ from edgora.foundation.wording import plain
 from edgora.wire.errors import Refused
 from edgora.wire.urls import ESCAPE_FIX, HIDDEN, LOCAL_NODES, base_url, shown_url, without_userinfo
 
-__all__ = ["node_urls"]
-
 
 def node_urls(nodes: str | Sequence[str]) -> list[str]:
     """Return the base URLs of nodes, also from what a browser shows of one. Raises Refused for other than http(s)."""

@@ -8,8 +8,6 @@ from edgora.client.functions.calls import Outcome
 from edgora.client.offload.calls import OffloadedBase
 from edgora.wire.errors import Refused
 
-__all__ = ["AsyncOffloaded"]
-
 T = TypeVar("T")
 
 

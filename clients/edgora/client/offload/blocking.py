@@ -12,8 +12,6 @@ from edgora.client.methods import to_its_end
 from edgora.client.offload.calls import OffloadedBase
 from edgora.client.offload.settings import OffloadSettings
 
-__all__ = ["Offloaded"]
-
 T = TypeVar("T")
 
 

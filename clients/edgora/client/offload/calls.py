@@ -30,8 +30,6 @@ from edgora.client.offload.settings import OffloadSettings
 from edgora.client.offload.versions import Version, Versions, is_without_grad
 from edgora.wire.errors import Refused
 
-__all__ = ["OffloadedBase", "Placement"]
-
 _log = logging.getLogger("edgora.offload")
 _KEPT_DECISIONS = 10_000
 _SURPRISE = 2

@@ -13,8 +13,6 @@ from typing import Any, NamedTuple
 
 from edgora.client.functions.guest import instances, objects, science
 
-__all__ = ["Expected"]
-
 _RELATIVE, _RELATIVE_FOR_16_BITS, _ABSOLUTE = 1e-4, 1e-2, 1e-6
 """The tolerances for floats. Two processors round a network's float32 differently, by about 1e-5."""
 _SCALARS = frozenset((NoneType, bool, int, float, complex, str, bytes))

@@ -4,8 +4,6 @@ from collections import deque
 from statistics import median_low
 from typing import NamedTuple
 
-__all__ = ["Estimates", "Forecast"]
-
 _SAMPLES = 3
 """The median of three ignores one outlier, and follows a change after two calls."""
 _MESSAGE_BYTES = 1_000

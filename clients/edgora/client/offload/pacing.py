@@ -6,8 +6,6 @@ A *miss* is an answer that was useless because of the function or its settings, 
 
 from edgora.client.offload.estimates import Forecast
 
-__all__ = ["Pacing"]
-
 _TRIAL_PAUSE_S, _TRIAL_CALLS = 2.0, 4
 """The least time, and the fewest calls at home, between two trials."""
 _HOPELESS_PAUSE_S = 60.0

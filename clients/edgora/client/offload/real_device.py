@@ -16,8 +16,6 @@ from edgora.city.settings import DeviceSettings
 from edgora.client.offload.estimates import Forecast
 from edgora.wire.errors import Refused
 
-__all__ = ["RealDevice"]
-
 _SERVER = Site(0, 0)
 """Times are measured, so fuel is only their unit: what this server would compute in them."""
 _SHAPE_FIX = "a real device has one server, number 0, and cannot split a call; train with one seller and shares=[1.0]"

@@ -18,8 +18,6 @@ from edgora.client.programs.findings import LOOKUPS
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Remote"]
-
 _log = logging.getLogger("edgora.offload")
 _FIRST_PAUSE_S, _MAX_PAUSE_S = 2.0, 30.0
 _KEPT_PACKS = 32

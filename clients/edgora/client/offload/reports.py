@@ -8,8 +8,6 @@ from edgora.client.offload.versions import Version, Versions
 from edgora.client.programs.findings import printable
 from edgora.client.programs.records import Record, pieces_of
 
-__all__ = ["STATE_FIX", "Cause", "flaw_of"]
-
 STATE_FIX = "pass what changes as an argument, and return its new value instead of changing it"
 _WRITE_FIX = "return the data, and write it outside the function"
 _RESULT_FIX = "return plain data, arrays or detached tensors instead of a library's objects"

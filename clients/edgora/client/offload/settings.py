@@ -12,8 +12,6 @@ from edgora.client.offload.estimates import Forecast
 from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
 
-__all__ = ["OffloadSettings"]
-
 
 @dataclass(kw_only=True)
 class OffloadSettings:

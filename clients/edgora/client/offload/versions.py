@@ -16,8 +16,6 @@ from edgora.client.functions.packages import FOLDER
 from edgora.client.maps.calls import Call, FunctionWork
 from edgora.wire.errors import Refused
 
-__all__ = ["Version", "Versions", "is_without_grad"]
-
 _LOADER_FIX = (
     "load it as in `@functools.cache def model(): return load(PATH)`, call model() inside the function, "
     "and give files=[PATH]"

@@ -12,8 +12,6 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
-__all__ = ["IMPERSONAL", "caller_settings", "utc_offset", "zone_settings"]
-
 IMPERSONAL: dict[str, Any] = {"maxsize": 2**63 - 1, "words": ["maxsize"]}
 """For a run on behalf of somebody else. Code is rewritten only if it has one of the `words`."""
 _DATE_WORDS = ("now", "today", "fromtimestamp", "timestamp", "astimezone")

@@ -21,17 +21,6 @@ from edgora.wire.tasks.environments import (
     servers_to_verify,
 )
 
-__all__ = [
-    "NATIVE",
-    "ONE_SERVERS_WORD",
-    "SANDBOX",
-    "Wanted",
-    "checked_choice",
-    "checked_cores",
-    "choose_class",
-    "tell_class",
-]
-
 SANDBOX, NATIVE = "sandbox", "native"
 ONE_SERVERS_WORD = "a native result that is not verified rests on its server's word"
 _IN_SCIENCE = frozenset(("numpy", "scipy", "pandas", "scikit-learn", "pillow", "pyarrow", "matplotlib"))

@@ -26,8 +26,6 @@ from edgora.foundation.decoding import prepared
 from edgora.foundation.systems import portable_path, shell_line
 from edgora.wire.errors import Refused
 
-__all__ = ["LOOKUPS", "RECORD", "Difference", "Finding", "Lookups", "printable", "read_findings"]
-
 LOOKUPS = ("argv", "folder", "listed", "missed", "pattern", "plot", "removed", "spelling", "variable", "zone")
 """The kinds of findings that concern the caller's surroundings."""
 RECORD = ".edgora/record"

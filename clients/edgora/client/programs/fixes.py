@@ -11,8 +11,6 @@ from edgora.wire.errors import OverBudget
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["at_limit", "out_of_money", "raised_limit"]
-
 _MORE_SECONDS = "allow more with --seconds (seconds=)"
 _LATER_DEADLINE = "the deadline leaves no time for more: set a later one with --deadline (deadline=)"
 

@@ -16,8 +16,6 @@ import msgspec
 
 from edgora.client.tasks.snippets import register_snippet
 
-__all__ = ["BYTECODE", "COMPILED", "Part", "bare_source", "boot_script", "part", "source_of"]
-
 Part = tuple[bytes, bytes, bytes]
 """The compressed source, the magic number of the bytecode, and the compressed bytecode. The last two may be empty."""
 COMPILED = ("calls", "channel", "diagnostics", "effects", "emulation", "lasting", "script", "states", "values", "watch")

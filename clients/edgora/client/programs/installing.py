@@ -11,8 +11,6 @@ from edgora.wire.errors import NoLiveRuntime, NoRuntime, Refused
 from edgora.wire.tasks.environments import SCIENCE, approved_environments
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["with_environment", "with_runtime"]
-
 _POLL_MS = 1_000
 _PATIENCE_MS = 20 * 60_000
 """Ten times what two slow cores need. A node could otherwise keep its user waiting for ever."""

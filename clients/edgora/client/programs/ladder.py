@@ -12,18 +12,6 @@ from edgora.wire.market.times import budget_ms, promised_ms, spent_fuel, transfe
 from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = [
-    "FASTEST_CODE",
-    "LONG_OUTPUT",
-    "NATIVE_MARGIN",
-    "NATIVE_MS",
-    "AttemptLimits",
-    "Ladder",
-    "Limit",
-    "Needs",
-    "TimeLeft",
-]
-
 _MIB = 2**20
 
 FASTEST_CODE = 4

@@ -30,8 +30,6 @@ from edgora.wire.tasks.environments import FUEL_PER_MS, signed_ms
 from edgora.wire.tasks.runtimes import PAGE, WASI
 from edgora.wire.units import FINE_PER_WHOLE, Wei, ceil_div, fine_cost
 
-__all__ = ["Plan", "affordable_fuel", "plan", "plan_within"]
-
 _FORWARDED_BYTES = 2**20
 """A smaller input goes to the nearest server, even if that has to forward it."""
 

@@ -16,8 +16,6 @@ from typing import Any, NamedTuple
 from edgora.wire.encoding.large_json import check_json_depth
 from edgora.wire.errors import Refused
 
-__all__ = ["CONTROL", "Record", "as_text", "pieces_of", "split_prints"]
-
 CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 """The characters that a server must not send to a terminal."""
 _MARK = "\x1clog\x1c"

@@ -27,19 +27,6 @@ from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import OfferId, Wei
 
-__all__ = [
-    "ProgramFailed",
-    "Result",
-    "fetch_result",
-    "limit_met",
-    "needs_of",
-    "needs_of_run",
-    "program_output",
-    "require_as_at_home",
-    "result_of",
-    "watch_remark",
-]
-
 _LIMIT_OF: Mapping[ResultCode, Limit] = {
     ResultCode.OUT_OF_FUEL: "fuel",
     ResultCode.SLOW: "fuel",  # a run's processor time follows its fuel

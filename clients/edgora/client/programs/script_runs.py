@@ -16,8 +16,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.files import CHUNK_BYTES, chunk_count
 from edgora.wire.tasks.imports import PACKAGES
 
-__all__ = ["RUNNER_PATH", "command_line", "runner", "sources_of"]
-
 RUNNER_PATH = "tmp/.edgora"
 """`guest.script` removes it before the script starts."""
 _MARSHAL_VERSION = 2

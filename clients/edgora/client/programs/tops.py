@@ -18,8 +18,6 @@ from edgora.wire.market.transactions import MAX_RUN_MS, MarketParams
 from edgora.wire.tasks.environments import FUEL_PER_MS
 from edgora.wire.tasks.runtimes import PAGE, PYTHON, host_bytes, kind_of
 
-__all__ = ["Bounds", "payable_run_ms"]
-
 _SPARED_ROOM = 8
 """An attempt leaves one part in so many of a server's room, so that it and short tasks need not wait for each other."""
 _OUTPUT_FRAME_BYTES = 16

@@ -31,8 +31,6 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.tasks.shares import MAX_SHARES, SHARE_FUEL
 
-__all__ = ["Lines", "SharedCalls", "Sharer"]
-
 _RECALLED_TASKS = 256
 _MOST_MS = 750
 """A first attempt with fuel for longer than this would hold the others up."""

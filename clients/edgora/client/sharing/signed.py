@@ -8,8 +8,6 @@ from edgora.client.sharing.task import MAP_KEY, listed_shares
 from edgora.client.tasks.journal import Journal
 from edgora.client.tasks.records import all_with, newest_with, open_maps
 
-__all__ = ["bills_with_tasks"]
-
 _ENDED_SHARED_TASKS = 4_096
 """How many are searched, since their calls have no index. Soon after one ends, each call ends or signs another task."""
 

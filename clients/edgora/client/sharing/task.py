@@ -39,8 +39,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.shares import SHARE_FUEL, SharedInput, ShareInput, index_of, pieces_of, shares_in
 from edgora.wire.units import Wei
 
-__all__ = ["MAP_KEY", "Part", "Request", "SharedTask", "listed_shares"]
-
 _FINGERPRINT = "shared"
 MAP_KEY = sha256(_FINGERPRINT.encode()).hexdigest()[:32]
 """That of all shared tasks."""

@@ -7,8 +7,6 @@ from edgora.client.account.session import Session
 from edgora.client.network.steps import Flow
 from edgora.wire import rest
 
-__all__ = ["validators_agree"]
-
 
 def validators_agree(
     session: Session, task: bytes, holds: Callable[[rest.Task], bool], *, or_unknown: bool = False

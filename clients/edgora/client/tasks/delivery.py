@@ -64,22 +64,6 @@ from edgora.wire.tasks.inputs import NOT_COMPILED, RunLog
 from edgora.wire.tasks.shares import index_of, shares_in
 from edgora.wire.units import OfferId, Wei
 
-__all__ = [
-    "DIFFERED",
-    "DIFFERENCE_FIX",
-    "CheckLate",
-    "Delivery",
-    "NoResult",
-    "ResultExpired",
-    "Share",
-    "compile_error",
-    "confirmed_most_cost",
-    "deliver",
-    "deliver_patiently",
-    "longest_wait_ms",
-    "most_cost",
-]
-
 _DISPUTE_LANE = 2
 """The lane (numbered sequence of transactions) for disputes. By default, tasks use lane 0 and cancellations lane 1."""
 _FIRST_POLL_MS = 600

@@ -15,8 +15,6 @@ from edgora.wire.encoding.hashing import merkle_verify
 from edgora.wire.ledger.blocks import Kind, TxProof, quorum
 from edgora.wire.market.transactions import Offer, OfferFlag
 
-__all__ = ["evidence", "verify_payment"]
-
 
 def evidence(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[rest.TaskEvidence]:
     """Wait until a task is paid, and return the checked evidence that the contract's `verifyTask` takes.

@@ -9,8 +9,6 @@ from edgora.client.network.steps import Flow, ReadJournal
 from edgora.client.tasks.ticket import ticket_of
 from edgora.wire.market.transactions import OfferFlag
 
-__all__ = ["max_settling"]
-
 
 def max_settling(session: Session, tasks: Iterable[bytes]) -> Flow[int]:
     """Return the most wei that gas can add to the cost of these tasks. `finish` tells what it has added to one.

@@ -18,8 +18,6 @@ from edgora.client.network.steps import Flow
 from edgora.client.network.surveys import measure
 from edgora.wire.tasks.files import CHUNK_BYTES
 
-__all__ = ["choose_holder"]
-
 _TASK_TRIPS, _PACK_TRIPS = 3, 100
 """The round trips of a task, and of the calls in one pack of a channel."""
 _EXPECTED_USES = 10

@@ -24,8 +24,6 @@ from edgora.wire.errors import EdgoraError, NotFound
 from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.tasks.runtimes import kind_of
 
-__all__ = ["cache_input", "upload_input", "upload_module_to", "upload_options", "upload_to_executor"]
-
 _RETRY_UPLOAD_TIMEOUT_MS = 60_000
 """The upload timeout after a first source has failed."""
 _FIRST_UPLOAD_TIMEOUT_MS = 500

@@ -11,8 +11,6 @@ from edgora.client.tasks.agreement import validators_agree
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["look_for_lies"]
-
 _EVERY_MS = 5_000
 """A look costs a call one round trip, so few calls make one."""
 _KEPT_MS = 3_600_000

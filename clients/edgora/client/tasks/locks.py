@@ -25,8 +25,6 @@ from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.market.times import payable_by_ms
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["Unsigned", "interrupted_lock", "lock_funds", "unless_open"]
-
 _SIGNING_MS = 5_000
 """What a resumed offer needs, beyond the chain's lag and its run, to get onto the ledger."""
 _ENTROPY = re.compile(rb"EDGORA_SALT=[0-9a-f]{32}.{1,4}EDGORA_TIME_MS=\d{15}", re.DOTALL)

@@ -19,8 +19,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.inputs import RunLog
 
-__all__ = ["context_of", "log_of_member", "log_of_result"]
-
 _log = logging.getLogger("edgora.runtime")
 _PROGRAM_LOG_MS = 10_000
 """A program's log has its stderr and says which limit to raise, so a busy member is worth waiting for."""

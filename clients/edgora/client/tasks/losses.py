@@ -10,8 +10,6 @@ from edgora.client.network.steps import Flow
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.watch import has_ended_empty
 
-__all__ = ["REPEATS", "Losses", "blames_source", "confirm_loss", "is_lost", "may_repeat"]
-
 REPEATS = 3
 """How often the same work is sent again with the same limits."""
 _LASTING_REASONS = frozenset(("CANCELLED", "BAD_INPUT", "BAD_MODULE", "NOT_REPEATABLE", None))

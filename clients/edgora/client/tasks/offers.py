@@ -46,8 +46,6 @@ from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.units import whole_price
 
-__all__ = ["PreparedOffer", "SourceFailed", "ensure_funds", "prepare_offer", "top_up", "upload_module"]
-
 _TOP_UP_TASKS = 10
 """A top-up from the faucet covers at least this many tasks like the current one."""
 _MAX_TOP_UP_WEI = 10**18

@@ -10,27 +10,6 @@ import msgspec
 
 from edgora.foundation.decoding import prepared
 
-__all__ = [
-    "FINAL_STAGES",
-    "RELEASE",
-    "RETENTION_MS",
-    "SHARED",
-    "Entries",
-    "Indexed",
-    "Key",
-    "Record",
-    "all_with",
-    "holds_money",
-    "is_under_way",
-    "kept_until_ms",
-    "newest_with",
-    "open_maps",
-    "stage_after",
-    "unfinished",
-    "unfinished_until_ms",
-    "work_name",
-]
-
 FINAL_STAGES = frozenset(("settled", "refunded", "refused"))
 """The stages after which nothing is left to do. "refused" means that the ledger refused the task permanently."""
 RETENTION_MS = 3_600_000

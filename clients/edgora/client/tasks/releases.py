@@ -11,8 +11,6 @@ from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
 from edgora.client.tasks.records import RELEASE, SHARED, Entries, Indexed, Record, work_name
 from edgora.wire.errors import Refused
 
-__all__ = ["give_up_leftovers", "refuse_second_payment"]
-
 
 def refuse_second_payment(session: Session, name: str, key: str, *, may_share: bool) -> Flow[None]:
     """Raise Refused if work that has found no interrupted map of its `key` may be what another release has begun."""

@@ -12,8 +12,6 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.tasks.snippets import HEADER, MAX_SNIPPET_BYTES, MAX_SNIPPETS, Snippet, Snippets, leave_out, snippet_id
 
-__all__ = ["find_snippets", "register_snippet", "upload_without_snippets"]
-
 _MAX_SEARCHED_BYTES = 512 * 1024
 """A larger input would shrink by a few percent, and be sent twice if the server has lost its snippets."""
 _PREFIX_BYTES = 32

@@ -15,8 +15,6 @@ from edgora.client.tasks.holders import choose_holder
 from edgora.client.tasks.offers import upload_module
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["bring_files"]
-
 _LARGE_MODULE_BYTES = 2**20
 _SOURCES_TRIED = 3
 

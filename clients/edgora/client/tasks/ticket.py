@@ -12,8 +12,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Offer
 from edgora.wire.units import OfferId
 
-__all__ = ["Ticket", "ticket_of"]
-
 
 @dataclass(frozen=True, slots=True)
 class Ticket:

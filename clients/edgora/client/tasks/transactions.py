@@ -19,8 +19,6 @@ from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
 from edgora.wire.ledger.blocks import Kind, Tx
 from edgora.wire.market.transactions import Cancel, Dispute, Refute
 
-__all__ = ["is_seq_conflict", "next_seq", "next_tx", "post_cancel", "post_task_action", "with_mutex"]
-
 T = TypeVar("T")
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""

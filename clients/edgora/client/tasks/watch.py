@@ -17,19 +17,6 @@ from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
 from edgora.wire.market.transactions import OfferFlag, TaskState
 
-__all__ = [
-    "NO_RESULT_STATES",
-    "PAST_ASSIGNED",
-    "EndReports",
-    "finish",
-    "has_ended_empty",
-    "is_stalled_pack",
-    "retry_not_found",
-    "timeout_error",
-    "wait_until_final",
-    "watch",
-]
-
 T = TypeVar("T")
 
 PAST_ASSIGNED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}

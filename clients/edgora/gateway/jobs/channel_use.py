@@ -11,8 +11,6 @@ from edgora.gateway.options import Limits
 from edgora.gateway.problems import Gone
 from edgora.wire.errors import NoServers, OverBudget, TooMany
 
-__all__ = ["ChannelUse", "JobChannels"]
-
 
 @dataclass(slots=True)
 class ChannelUse:

@@ -6,8 +6,6 @@ from typing import NamedTuple, Self
 
 from edgora.gateway.jobs.job import GatewayJob, JobState
 
-__all__ = ["EndedJobs", "JobSummary"]
-
 
 class JobSummary(NamedTuple):
     number: int

@@ -14,8 +14,6 @@ from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.job import GatewayJob
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["JobFees", "JobGas"]
-
 _PATIENCE_S = 2.0
 """A job must be readable while the nodes are away. It then shows the highest fee."""
 _REST_S = 10.0

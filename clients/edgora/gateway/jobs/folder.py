@@ -24,8 +24,6 @@ from edgora.gateway.settings import TOKEN_VARIABLE, GatewaySettings
 from edgora.gateway.spool import Spool
 from edgora.wire.errors import Refused
 
-__all__ = ["PLAY_KEY", "GatewayFolder", "open_folder", "own_token", "play_wallet"]
-
 PLAY_KEY = "play.key"
 
 

@@ -20,8 +20,6 @@ from edgora.gateway.spool import Folder
 from edgora.wire.errors import DepositShort, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
-__all__ = ["Event", "GatewayJob", "JobRecord", "JobState", "Output", "unix_ms"]
-
 JobState = Literal["queued", "running", "succeeded", "failed", "cancelled"]
 
 _INTERRUPTIONS = (Unavailable, Untrusted, TooMany, BudgetSpent, OverLimit, DepositShort, RequestLost, DiskFull)

@@ -18,8 +18,6 @@ from statistics import fmean
 
 from edgora.wire.errors import TooMany
 
-__all__ = ["Overload"]
-
 _PATIENT_WAIT_S, _PATIENT_WAIT_PER_RUN = 5.0, 2.0
 """A patient caller is admitted if it waits for at most this time, or this multiple of a job's time."""
 _ANSWER_S, _WAIT_PER_RUN = 1.5, 0.5

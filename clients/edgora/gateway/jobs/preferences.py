@@ -7,8 +7,6 @@ from fastapi import Depends, Header, Request
 
 from edgora.adapters.net.idempotency_key import KEY_HEADER, read_key
 
-__all__ = ["Preferences", "PreferencesFromHeaders", "read_preferences"]
-
 _KEY = Header(
     alias=KEY_HEADER,
     description="Up to 255 characters of your own, such as a UUID. The same request with the same key gets the same job, and pays once.",

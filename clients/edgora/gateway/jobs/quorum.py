@@ -9,8 +9,6 @@ from edgora.client.tools import require_quorum
 from edgora.foundation.timeouts import shielded, within
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, Unavailable
 
-__all__ = ["QuorumWatch"]
-
 _FRESH_S = 2.0
 _TIMEOUT_S = 8.0
 _CHECK_EVERY_S, _CHECKS = 5.0, 3

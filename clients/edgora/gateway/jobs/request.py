@@ -11,8 +11,6 @@ from starlette.requests import Request
 from edgora.gateway.catalogue import Upload
 from edgora.gateway.spool import Folder, Part
 
-__all__ = ["JobRequest"]
-
 
 class JobRequest(msgspec.Struct, frozen=True, kw_only=True):
     route: str

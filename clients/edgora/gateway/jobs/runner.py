@@ -39,8 +39,6 @@ from edgora.gateway.spool import FULL_DISK, Folder, disk_full
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, OldRules, TooMany, Unavailable
 from edgora.wire.rest import Problem
 
-__all__ = ["JobPlan", "Jobs"]
-
 _log = logging.getLogger("edgora.gateway")
 
 _MOST_IN_BACKGROUND, _MOST_UNFINISHED = 256, 512

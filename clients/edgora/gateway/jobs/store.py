@@ -22,8 +22,6 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import LongOffer, Offer
 
-__all__ = ["KeyUse", "NoFolder", "Store"]
-
 T = TypeVar("T")
 
 _log = logging.getLogger("edgora.gateway")

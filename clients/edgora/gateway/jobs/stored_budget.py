@@ -7,8 +7,6 @@ from edgora.client.tools import DiskFull
 from edgora.gateway.jobs.store import Store
 from edgora.wire.market.transactions import Offer
 
-__all__ = ["StoredBudget"]
-
 
 class StoredBudget(Budget):
     """Each task is in the store from before it is signed until its cost is known, and then that cost is.

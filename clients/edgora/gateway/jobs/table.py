@@ -22,8 +22,6 @@ from edgora.gateway.problems import KEY_HEADER, Gone, KeyReused, RequestLost, pr
 from edgora.gateway.spool import Spool
 from edgora.wire.errors import NoSpace, NotFound
 
-__all__ = ["JobTable"]
-
 _log = logging.getLogger("edgora.gateway")
 
 _KEPT_JOBS, _KEPT_BYTES, _KEPT_DAYS = 1_000, 2**29, 7

@@ -14,8 +14,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-__all__ = ["Turns"]
-
 _MEMORY = 2**30
 """What running jobs may need together, by their estimates."""
 _LEAST_MEMORY = _MEMORY // 32

@@ -10,8 +10,6 @@ from edgora.gateway.openai_api.requests import AS_IT_IS, ChatProtocol, TextReque
 from edgora.web.events import event_frame
 from edgora.wire.errors import Refused
 
-__all__ = ["ChatCompletion", "TextCompletion"]
-
 
 class _CompletionRequest(TextRequest):
     max_tokens: Any = None

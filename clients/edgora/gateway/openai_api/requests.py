@@ -13,8 +13,6 @@ from edgora.gateway.options import Limits
 from edgora.web.events import event_frame
 from edgora.wire.errors import Refused
 
-__all__ = ["AS_IT_IS", "ChatProtocol", "TextRequest", "cost_fields", "honoured", "schema_of", "server_event"]
-
 Asked = TypeVar("Asked", bound=BaseModel)
 
 _HARMLESS = frozenset(

@@ -11,8 +11,6 @@ from edgora.gateway.fields import NullAsAbsent
 from edgora.gateway.openai_api.requests import AS_IT_IS, ChatProtocol, TextRequest, honoured, schema_of, server_event
 from edgora.wire.errors import Refused
 
-__all__ = ["ModelResponse"]
-
 _NO_STATE = "send the whole conversation as input; Vercel's SDK does so with providerOptions: {openai: {store: false}}"
 
 

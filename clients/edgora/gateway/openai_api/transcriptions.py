@@ -12,8 +12,6 @@ from edgora.gateway.models import keep_json
 from edgora.gateway.openai_api.requests import cost_fields, honoured
 from edgora.wire.errors import Refused
 
-__all__ = ["SpeechRequest", "keep_transcription", "read_form"]
-
 _AS_IT_IS: Mapping[str, tuple[object, ...]] = {
     "stream": ("false", "False"),
     "chunking_strategy": ("auto",),

@@ -14,8 +14,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import SCIENCE, Environment
 from edgora.wire.tasks.missing_modules import LEFT_OUT, ONLY_NATIVE, ONLY_WINDOWS, REMOVED
 
-__all__ = ["check_imports", "fix_for_import"]
-
 _NOWHERE = LEFT_OUT | ONLY_WINDOWS
 _STANDARD = sys.stdlib_module_names | REMOVED | {"annotationlib", "compression", "test"}
 """Of any Python from 3.11 to 3.14."""

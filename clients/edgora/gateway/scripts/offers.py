@@ -7,8 +7,6 @@ from edgora.gateway.scripts.imports import check_imports, fix_for_import
 from edgora.gateway.scripts.source import Script
 from edgora.wire.tasks.environments import approved_environments
 
-__all__ = ["check_script", "fix_for_failure"]
-
 
 async def check_script(client: AsyncClient, script: Script, files: list[str], runtime: str) -> None:
     """Raise Refused if an upload is sure to fail in `runtime`. `files` are the names of those that it is given."""

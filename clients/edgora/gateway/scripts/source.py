@@ -10,8 +10,6 @@ from typing import NamedTuple
 
 from edgora.foundation.quiet_parsing import QUIET_FILE, quietly
 
-__all__ = ["Script", "module_names", "read_script"]
-
 _MAX_SOURCE_BYTES = 2**19
 """Parsed, a source takes a hundred times its size or more. A longer one is left to its run."""
 

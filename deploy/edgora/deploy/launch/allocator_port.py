@@ -3,8 +3,6 @@
 import socket
 from collections.abc import Callable
 
-__all__ = ["describe_allocator", "listen_for_allocator"]
-
 
 def describe_allocator(url: str) -> str:
     return f"allocator: {url}  (API: {url}/docs)"

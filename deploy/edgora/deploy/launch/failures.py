@@ -2,8 +2,6 @@
 
 from collections.abc import Callable
 
-__all__ = ["Failures"]
-
 _MAX_KEPT = 8
 
 

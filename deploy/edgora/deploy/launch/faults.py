@@ -26,8 +26,6 @@ from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_
 from edgora.ports.runner import Runner
 from edgora.ports.transport import Transport
 
-__all__ = ["EmbeddedFaults", "Gate"]
-
 
 class Gate:
     """An ASGI wrapper that can be paused. It then blocks both new requests and responses in progress."""

@@ -15,8 +15,6 @@ from edgora.adapters.child_group import ChildGroup
 from edgora.foundation.systems import lock_file
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["FolderLock"]
-
 _STOP_SIGNALS = ((signal.SIGTERM, 45.0), (signal.SIGKILL, 5.0))
 """The signals sent to orphaned processes, in order, each with the seconds to wait for the processes to exit."""
 

@@ -11,8 +11,6 @@ from pathlib import Path
 
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["POLL_S", "end_when_changed", "follow_scenario"]
-
 POLL_S = 1.0
 
 

@@ -13,8 +13,6 @@ from contextlib import ExitStack, closing, suppress
 from edgora.adapters.child_group import ChildGroup
 from edgora.foundation.timeouts import shielded
 
-__all__ = ["ForkServer", "ForkedProcess", "start_fork_server"]
-
 _STDERR = 2
 _STUCK_S = 60
 """How long a cancelled start waits for the server, which may still be importing."""

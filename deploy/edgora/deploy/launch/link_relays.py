@@ -6,8 +6,6 @@ from typing import Self
 from edgora.adapters.links.relay import Direction, LinkRelay
 from edgora.deploy.launch.supervise import LaunchConfig
 
-__all__ = ["LinkRelays"]
-
 
 class LinkRelays:
     """One relay for each pair of nodes. Call `reroute` for each node first; the relays run inside `async with`."""

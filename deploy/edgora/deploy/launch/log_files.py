@@ -9,8 +9,6 @@ from pathlib import Path
 
 from edgora.deploy.launch.supervise import Child
 
-__all__ = ["LogFiles"]
-
 _MOST_BYTES = 15 * 2**20
 _POLL_INTERVAL_S = 10
 _TAIL_BYTES = 2000

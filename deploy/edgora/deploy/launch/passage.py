@@ -14,8 +14,6 @@ from edgora.wire import rest
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.versions import WORKING_VERSION
 
-__all__ = ["await_passage"]
-
 T = TypeVar("T")
 _POLL_S = 0.2
 _SELLING_S = 60.0

@@ -23,8 +23,6 @@ from rich.text import Text
 from edgora.deploy.setup.run_folder import write_secret
 from edgora.wire.errors import Refused
 
-__all__ = ["choose_address", "ensure_certificate", "interface_addresses", "phones_url", "print_invitation"]
-
 _PRIVATE_NETWORKS = [ipaddress.IPv4Network(net) for net in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
 _PHYSICAL_PREFIXES = ("wl", "en", "eth")
 """Name prefixes of wireless and wired interfaces on Linux and macOS. Other interfaces are containers or tunnels."""

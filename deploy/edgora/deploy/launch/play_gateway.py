@@ -11,8 +11,6 @@ from edgora.gateway.settings import PLAY_LIMIT, GatewaySettings, curl_line
 from edgora.web.own_hosts import named_origins
 from edgora.wire.errors import Refused
 
-__all__ = ["describe_gateway", "play_gateway"]
-
 
 def describe_gateway(url: str) -> tuple[str, str]:
     """Return two lines, so that the command can be copied whole."""

@@ -80,16 +80,6 @@ from edgora.wire.ledger.blocks import quorum
 from edgora.wire.urls import shown_url
 from edgora.wire.versions import WORKING_VERSION
 
-__all__ = [
-    "Services",
-    "ensure_local_setup",
-    "find_redis",
-    "launch_configs",
-    "prepare_chain",
-    "run_platform",
-    "start_services",
-]
-
 _LAST_NODES_S = 30.0
 _POLL_S = 0.1
 """The interval for polling whether the chain or the bus has exited, and whether the nodes are ready."""

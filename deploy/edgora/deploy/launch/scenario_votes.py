@@ -12,8 +12,6 @@ from edgora.node.host.owners import write_public
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["voting_for_edits"]
-
 _LAST_VOTE = "preference.bin"
 """A file in the node's home. The node votes once for each edit, so a later `edgora consortium prefer` stays in force."""
 _REFUSED_S = 10.0

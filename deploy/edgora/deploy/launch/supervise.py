@@ -30,21 +30,6 @@ from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import Member
 
-__all__ = [
-    "Child",
-    "LaunchConfig",
-    "Process",
-    "allocator_children",
-    "keep_running",
-    "lie_file",
-    "node_children",
-    "run_children",
-    "run_until_one_ends",
-    "start_children",
-    "stop_children",
-    "until_signal",
-]
-
 T = TypeVar("T")
 Process = asyncio.subprocess.Process | ForkedProcess
 

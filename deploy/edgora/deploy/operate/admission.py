@@ -13,8 +13,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.market.transactions import Admit
 
-__all__ = ["AdmissionStatus", "ServerAdmission", "fetch_admissions", "vote_on_admission"]
-
 
 class ServerAdmission(msgspec.Struct, frozen=True):
     server: int

@@ -10,8 +10,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX
 
-__all__ = ["decode_answer"]
-
 R = TypeVar("R")
 
 

@@ -28,8 +28,6 @@ from edgora.wire.market.transactions import Admit, VoucherPart
 from edgora.wire.market.votes import Permit, Preference
 from edgora.wire.versions import rules_trouble
 
-__all__ = ["TIMEOUT_S", "check_rules", "fund_reward_pool", "request_json", "submit_approval"]
-
 R = TypeVar("R")
 TIMEOUT_S = 30.0
 _POOL_VALID_S = 10 * 365 * 86_400

@@ -12,8 +12,6 @@ from edgora.ports.consensus import Consensus, ConsensusStatus
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 
-__all__ = ["BlockRequest"]
-
 _LANE = 98
 """A lane that no part of a node uses. Its next number is the count of earlier requests, and is found by trying."""
 _ADMIT_S = 3.0

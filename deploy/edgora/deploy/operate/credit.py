@@ -14,8 +14,6 @@ from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.market.terms import DEFAULT_CREDIT, RaiseCredit
 
-__all__ = ["CreditStatus", "fetch_credit", "vote_for_credit"]
-
 
 class CreditStatus(msgspec.Struct, frozen=True):
     """The credit in force, and how far it can be raised. Amounts are in fuel."""

@@ -41,8 +41,6 @@ from edgora.wire.troubles import Trouble
 from edgora.wire.urls import redact, shown_url, split_urls
 from edgora.wire.versions import rules_trouble
 
-__all__ = ["Finding", "examine", "find_validators"]
-
 T = TypeVar("T")
 _MAX_SKEW_MS = 1_000
 """A clock offset this large between a node and this machine is an error."""

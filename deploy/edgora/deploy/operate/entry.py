@@ -21,8 +21,6 @@ from edgora.wire.errors import NotFound, Refused, TooMany, Unavailable
 from edgora.wire.ledger.members import Member
 from edgora.wire.urls import shown_url
 
-__all__ = ["current_validators"]
-
 
 async def current_validators(
     url: str, genesis: Genesis, *, with_moves: bool, within_s: float = TIMEOUT_S

@@ -16,8 +16,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.state_records import server_key
 from edgora.wire.rest.tolerance import STANDSTILL_MS, with_roll_call
 
-__all__ = ["judge_ledger"]
-
 R = TypeVar("R")
 _FAILURES = (EdgoraError, httpx2.HTTPError, httpx2.InvalidURL, TimeoutError)
 _PATIENCE_S = STANDSTILL_MS / 1000

@@ -7,8 +7,6 @@ from edgora.client import AsyncClient
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import NoAnswer, Unavailable
 
-__all__ = ["ServerWait"]
-
 _GRACE_S = 15.0
 """How long the last servers get once a quorum sells. Servers that start together come within seconds of each other."""
 

@@ -20,8 +20,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.ledger.members import MIN_MEMBERS, Member, NextMembers
 
-__all__ = ["ValidatorStatus", "approve", "fetch_validators", "next_validators"]
-
 _JOIN_TIMEOUT_S = 60.0
 """How long to wait for joining nodes. A node registers at the contract in seconds; the ledger learns of it later."""
 

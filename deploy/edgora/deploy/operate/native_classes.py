@@ -9,8 +9,6 @@ from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.tasks.classes import is_class, short_name
 from edgora.wire.tasks.environments import is_environment
 
-__all__ = ["Shortfall", "shortfalls"]
-
 
 class Shortfall(NamedTuple):
     """An installed model or an environment, none of whose classes has enough servers."""

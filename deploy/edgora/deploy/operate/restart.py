@@ -22,8 +22,6 @@ from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.rest.tolerance import STANDSTILL_MS, ledger_state
 
-__all__ = ["check_contract", "consent", "examine", "is_done", "new_ticket", "newest_status"]
-
 _ANSWER_S = 15.0
 """A consensus process that takes longer for an answer hangs."""
 _CATCH_UP_S = 60.0

@@ -17,8 +17,6 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.ledger.blocks import Upgrade
 from edgora.wire.versions import NEWEST_VERSION, VERSIONS
 
-__all__ = ["NodeRules", "RulesStatus", "approve", "fetch_rules_status"]
-
 
 class NodeRules(msgspec.Struct, frozen=True):
     """One node's release, and the versions of the rules that it supports and has approved."""

@@ -12,8 +12,6 @@ from edgora.wire.chain.coins import parse_address
 from edgora.wire.errors import Refused
 from edgora.wire.market.votes import Permit, Preference
 
-__all__ = ["OPEN_NOTICE", "fetch_decisions", "parse_permits", "vote_on_preference", "vote_on_sellers"]
-
 OPEN_NOTICE = "the consortium is open: anybody with a stake may sell, and reads the inputs of the tasks that it gets"
 
 

@@ -9,8 +9,6 @@ from edgora.ports.store import BlockReader, StoredEvent
 from edgora.wire.encoding.codec import decode
 from edgora.wire.market.events import Event
 
-__all__ = ["TimedEvent", "of_kind", "read_events"]
-
 E = TypeVar("E")
 _PAGE_SIZE = 4_096
 

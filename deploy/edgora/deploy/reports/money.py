@@ -27,8 +27,6 @@ from edgora.wire.market.events import (
 from edgora.wire.market.transactions import Deposited
 from edgora.wire.market.work import RewardPaid
 
-__all__ = ["Money", "reconcile_money"]
-
 
 class Money(msgspec.Struct, kw_only=True):
     """Amounts in wei."""

@@ -17,8 +17,6 @@ from edgora.ue.records import TaskRecord
 from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened
 from edgora.wire.market.work import PPM, WorkRoundOpened
 
-__all__ = ["outcome_of", "papers_figures"]
-
 _QUICK_REFUSAL_MS = 1_000
 """A task that is refused for its deadline only later than this has lost its time to busy nodes."""
 

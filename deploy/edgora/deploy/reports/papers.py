@@ -8,8 +8,6 @@ from edgora.deploy.reports.work_rounds import MinerLine
 from edgora.ue.paper_activity import summarize_papers
 from edgora.ue.records import FleetRun
 
-__all__ = ["paper_summaries"]
-
 _BUILT_IN_POLICIES = {"greedy", "greedy-global", "associated"}
 """The policies that are built into the platform and belong to no paper."""
 

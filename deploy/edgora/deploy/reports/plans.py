@@ -15,8 +15,6 @@ from edgora.node.runs.pacing import Pace
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.replanning import Wave
 
-__all__ = ["PARTS", "PlanLine", "WaveLine", "plan_lines", "wave_lines"]
-
 PARTS = ("upload", "run", "download", "local", "total")
 """The parts of a task's delay: the keys of the `*_ms` tables."""
 

@@ -11,8 +11,6 @@ import random
 from collections.abc import Sequence
 from typing import NamedTuple
 
-__all__ = ["Prediction", "RoundParams", "predict_rounds"]
-
 _HASH_SPACE = 2.0**256
 
 

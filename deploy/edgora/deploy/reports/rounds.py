@@ -18,8 +18,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import RoundClosed, RoundOpened
 from edgora.wire.market.transactions import Allocation, Code, RoundInstance
 
-__all__ = ["RoundLine", "count_late_proposals", "round_lines"]
-
 _SOLVER_LIMIT_S = 2.0
 """The solver's time limit for proving the optimum of one round."""
 

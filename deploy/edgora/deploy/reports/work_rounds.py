@@ -26,8 +26,6 @@ from edgora.wire.market.work import (
     WorkWon,
 )
 
-__all__ = ["MinerLine", "PredictionCheck", "compare_predictions", "miner_lines"]
-
 _GWEI = 10**9
 _SAMPLES = 1_000
 """The number of Monte Carlo samples behind each prediction."""

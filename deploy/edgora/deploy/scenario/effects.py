@@ -17,8 +17,6 @@ from edgora.deploy.scenario.parsing import SAME_KEYS, usual_capacity
 from edgora.deploy.scenario.tables import CITY_SERVERS, Server
 from edgora.ledger.config import params_of
 
-__all__ = ["set_keys", "unused_keys"]
-
 Run = Literal["simulated", "live", "experiment", "running", "chaos"]
 """A simulated run is ideal or in virtual time, as the scenario's `platform` says. An experiment here is a live one
 on a platform of its own, unlike one on a running platform.

@@ -5,8 +5,6 @@ from collections.abc import Sequence
 from edgora.deploy.scenario.tables import PlannedFault
 from edgora.wire.errors import Refused
 
-__all__ = ["check_faults"]
-
 
 def check_faults(
     faults: Sequence[PlannedFault], nodes: Sequence[int], kinds: Sequence[str], seconds: float, length_key: str

@@ -19,8 +19,6 @@ from edgora.reading.text import parse_json, parse_toml
 from edgora.reading.user_files import SMALL_FILE_BYTES, read_file
 from edgora.wire.errors import Refused
 
-__all__ = ["PENDING_EDITS", "find_file", "load", "override", "read_scenario"]
-
 PENDING_EDITS = "pending.txt"
 """A file of compose's run folder: what its start has said of edits that are not in force."""
 

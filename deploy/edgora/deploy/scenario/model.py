@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from edgora.city.city import City
 
 
-__all__ = ["Scenario"]
-
 P = TypeVar("P", MarketParams, ConsensusParams, WorkParams)
 
 _AUDIT_MAX_MS = 720_000

@@ -18,8 +18,6 @@ from edgora.wire.chain.coins import parse_address
 from edgora.wire.errors import Refused
 from edgora.wire.units import ceil_div, fine_price
 
-__all__ = ["SAME_KEYS", "parse", "usual_capacity"]
-
 SAME_KEYS = {"speed": "clock", "compute_w": "compute_w"}
 """Keys of `[device]`, and their older names in `[fleet.planning]`."""
 

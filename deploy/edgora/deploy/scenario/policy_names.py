@@ -8,8 +8,6 @@ from edgora.allocator import papers
 from edgora.allocator.formats.policy_options import split_options
 from edgora.wire.errors import Refused
 
-__all__ = ["check_policy_name"]
-
 _BUILT_IN = ("greedy-global", "associated", "deadline")
 _SLIP = 0.75
 """A prefix that is so similar to one of ours is taken for a slip of the hand."""

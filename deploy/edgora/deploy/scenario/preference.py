@@ -5,8 +5,6 @@ from edgora.deploy.scenario.policy_names import check_policy_name
 from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.market.votes import Preference
 
-__all__ = ["check_policy_names", "founders_preference", "preference_of"]
-
 
 def check_policy_names(scenario: Scenario) -> None:
     """Raise Refused if the scenario mistypes a policy."""

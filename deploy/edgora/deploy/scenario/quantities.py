@@ -8,8 +8,6 @@ from typing import Any
 from edgora.reading.quantities import BYTES, SECONDS, Units, parse_quantity
 from edgora.wire.errors import Refused
 
-__all__ = ["plain_numbers"]
-
 _PREFIXES = {"": 1, "k": 10**3, "K": 10**3, "M": 10**6, "G": 10**9, "T": 10**12}
 _MILLI = Fraction(1, 1000)
 

@@ -14,8 +14,6 @@ from edgora.deploy.scenario.tables import Server
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
-__all__ = ["StationColumns"]
-
 _TYPES = {field.name: field.type for field in msgspec.structs.fields(Server) if field.name not in {"x_m", "y_m"}}
 _KEYS = {key: key for key in _TYPES} | {"delay": "delay_ms"}
 _HEADING = re.compile(r"(.*?)\s*(?:[(\[](.*)[)\]])?", re.DOTALL)

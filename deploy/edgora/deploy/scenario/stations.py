@@ -23,8 +23,6 @@ from edgora.deploy.scenario.station_columns import StationColumns
 from edgora.deploy.scenario.tables import MAX_IDEAL_SERVERS
 from edgora.wire.errors import Refused
 
-__all__ = ["with_stations"]
-
 _STRAY_FACTOR, _MIN_STRAY_M = 4, 20_000
 """A stray is so many times as far from the middle as three quarters of the stations are, and at least so far."""
 _MAX_STRAY_SHARE = 0.05

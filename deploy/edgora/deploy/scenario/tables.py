@@ -8,24 +8,6 @@ from edgora.city.settings import Kappa, Model
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, fine_price, whole_price
 from edgora.wire.urls import shown_url
 
-__all__ = [
-    "CITY_SERVERS",
-    "MAX_IDEAL_SERVERS",
-    "MAX_NODES",
-    "MAX_STAKE_GWEI",
-    "MAX_U64",
-    "MIN_NODES",
-    "NEW_CONTRACT",
-    "Chain",
-    "Chaos",
-    "Consortium",
-    "Faults",
-    "PlannedFault",
-    "Ports",
-    "Server",
-    "Virtual",
-]
-
 MIN_NODES, MAX_NODES = 4, 64
 MAX_IDEAL_SERVERS = 1_000
 """An ideal platform has no consensus, which is what limits the nodes."""

@@ -15,18 +15,6 @@ from edgora.wire.consortium.member_document import MemberDocument
 from edgora.wire.errors import Refused
 from edgora.wire.urls import is_loopback, shown_url
 
-__all__ = [
-    "LOOPBACK_LISTEN",
-    "ListenAddresses",
-    "check_link_address",
-    "check_publishable",
-    "check_reachable",
-    "check_stays_reachable",
-    "default_link_address",
-    "default_listen_addresses",
-    "moved_link_address",
-]
-
 LINKS_PORT = 7000
 
 

@@ -25,8 +25,6 @@ from edgora.wire.market.gas import max_settlement_fee, min_task_pay
 from edgora.wire.market.transactions import MarketParams
 from edgora.wire.units import ceil_div
 
-__all__ = ["ChainMeasure", "Terms", "describe_terms", "fitted_settings", "kept_settings", "measure_chain", "terms_of"]
-
 _MINUTE_MS = 60_000
 _MAX_CONFIRM_S = 15 * DEFAULT_CONFIRMATIONS
 """If confirmations take longer, the chain makes no empty blocks, and its nodes need EDGORA_CONFIRMATIONS."""

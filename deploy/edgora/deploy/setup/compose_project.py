@@ -20,8 +20,6 @@ from edgora.deploy.scenario.parsing import parse
 from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 
-__all__ = ["write_project"]
-
 _FILE = "docker-compose.yml"
 _ALLOCATOR_PORT = 8190
 _WORKER_MB, _JOBS_MB = 350, 4_100

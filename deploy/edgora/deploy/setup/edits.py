@@ -25,8 +25,6 @@ from edgora.wire.chain.region import region_code
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["Edits", "compare", "with_settings"]
-
 _SERVERS = ("servers", "paced")
 _TASKS = ("workloads", "groups", "device", "city", "fleet", "platform", "enforce")
 """Some edits of these two groups of keys change what the genesis document has derived from them."""

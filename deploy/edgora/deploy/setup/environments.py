@@ -29,8 +29,6 @@ from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.tasks.environments import SCIENCE, approved_environments
 
-__all__ = ["await_environments", "install_environment", "science_offered"]
-
 _STARTING_S, _POLL_S = 120, 0.1
 _CHOICES = ("EDGORA_RUNTIMES", "EDGORA_ENVIRONMENTS", "EDGORA_APPROVED_ENVIRONMENTS")
 

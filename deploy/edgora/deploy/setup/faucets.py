@@ -10,8 +10,6 @@ from edgora.deploy.setup.run_folder import write_secret
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["FAUCET_KEY", "faucet_balances", "write_faucet_keys"]
-
 FAUCET_KEY = "faucet.key"
 """The file in a node's home. A node that has it is a faucet."""
 _BALANCE_WEI = 10**6 * 10**18

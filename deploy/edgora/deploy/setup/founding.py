@@ -51,21 +51,6 @@ from edgora.wire.consortium.genesis import Genesis, LinkEndpoint
 from edgora.wire.consortium.member_document import GenesisAgreement, MemberDocument
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = [
-    "GenesisSignatures",
-    "check_all_signed",
-    "copy_when_agreed",
-    "found_consortium",
-    "generate_member",
-    "move_member",
-    "read_founders",
-    "read_link_addresses",
-    "read_listen_addresses",
-    "read_member",
-    "read_signatures",
-    "sign_genesis",
-]
-
 _HEX_FIELDS = ("signer", "link_key", "sealing_key", "signature")
 
 

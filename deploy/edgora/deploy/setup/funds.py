@@ -11,8 +11,6 @@ from edgora.wire.chain.coins import format_money
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused
 
-__all__ = ["Need", "describe_needs", "read_needs"]
-
 _USUAL_DEPLOY_GAS = 3_100_000
 _DEPLOY_FACTOR = 4
 """A transaction offers twice the base fee for more gas than it uses, and prices move while the ether is on its way."""

@@ -21,8 +21,6 @@ from edgora.compute.runtimes.own_models.generating.library import CONFIG_FILE, S
 from edgora.foundation.extras import install_command
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
-__all__ = ["built_folder"]
-
 _DEFAULTS: Final = {
     "chat": ("EDGORA_CHAT_MODEL", "HuggingFaceTB/SmolLM2-360M-Instruct@a10cc1512eabd3dde888204e902eca88bddb4951"),
     "transcribe": ("EDGORA_SPEECH_MODEL", "openai/whisper-base@e37978b90ca9030d5170a5c07aadb050351a65bb"),

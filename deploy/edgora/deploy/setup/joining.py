@@ -37,18 +37,6 @@ from edgora.wire.market.votes import Endorsed
 from edgora.wire.urls import is_loopback
 from edgora.wire.versions import check_version
 
-__all__ = [
-    "Consortium",
-    "check_answer",
-    "check_entry",
-    "default_url",
-    "private_url_warning",
-    "save_answer",
-    "save_endorsement",
-    "saved_answer",
-    "saved_endorsement",
-]
-
 _REST_PORT = LinkEndpoint.parse(LOOPBACK_LISTEN.api, "listen").port
 
 

@@ -13,8 +13,6 @@ from edgora.compute.runtimes.own_models.pool import require_native
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = ["await_generating", "install_for_scenario", "install_model", "scenario_folder"]
-
 _LOADING_S = 300
 
 

@@ -17,15 +17,6 @@ from edgora.node.host.settings import runtime_names
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.runtimes import INSTALLED, ONNX, PYTHON
 
-__all__ = [
-    "install_offered",
-    "install_with_progress",
-    "python_meanwhile",
-    "runtimes_offered",
-    "shown_steps",
-    "tell_missing",
-]
-
 _ON_REQUEST = "EDGORA_INSTALL_ON_REQUEST"
 
 

@@ -20,8 +20,6 @@ from edgora.deploy.setup.run_folder import (
 from edgora.node.host.owners import write_public
 from edgora.wire.errors import Refused
 
-__all__ = ["prepare_volumes"]
-
 _NEW_CONSORTIUM = "`docker compose down --volumes` deletes this one with all its data; then `docker compose up`"
 
 

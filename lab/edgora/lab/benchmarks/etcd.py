@@ -25,8 +25,6 @@ from edgora.lab.benchmarks.rates import WriteLoad
 from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["EtcdCluster", "EtcdPuts", "etcd_cluster"]
-
 _MEMBERS = 3
 _START_TIMEOUT_S = 30.0
 

@@ -34,8 +34,6 @@ from edgora.wire.chain.settlement import MAX_VALIDATORS
 from edgora.wire.consortium.genesis import ConsensusParams
 from edgora.wire.errors import Refused
 
-__all__ = ["GrowthOptions", "GrowthResult", "LiveVsSimulated", "SimulatedConsortia", "bench_growth"]
-
 _LIVE_SIZES = (4, 7, 10, 13, 16, 22, 31, 43, 64)
 """The numbers of servers in the live runs."""
 _LIVE_BUDGET_S = 180.0

@@ -37,8 +37,6 @@ from edgora.wire.consortium.genesis import LinkEndpoint
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["MeasuredCosts", "fit_cpu_costs", "measure_cpu_costs", "measure_sync_ms", "simulation_settings"]
-
 _SIGNATURES = 500
 """How many signatures are timed."""
 _MESSAGES = 2_000

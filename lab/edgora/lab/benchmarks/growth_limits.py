@@ -15,8 +15,6 @@ from edgora.wire.chain.settlement import Line, Payload, Section, ServerRow, fits
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market.transactions import LiveServer, MarketParams, OpenTask, RoundInstance
 
-__all__ = ["ScalingCurve", "allocation_scaling", "fit_exponent", "gas_scaling"]
-
 _ROUNDS = ((16, 4), (32, 8), (64, 16), (128, 32), (256, 64))
 """The measured round sizes, as (tasks, servers). The last is the largest round that the ledger accepts."""
 _BATCH_SIZES = (1, 10, 100, 1_000)

@@ -37,8 +37,6 @@ from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["LiveConsortium", "LoadMetrics", "live_consortium", "uniform_scenario"]
-
 _DEPOSIT_WEI = 10**15
 _DEPOSIT_TRIES = 3
 """The most times that a phone's deposit is sent."""

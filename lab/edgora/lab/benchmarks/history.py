@@ -53,8 +53,6 @@ from edgora.wire.ledger.blocks import (
 from edgora.wire.market.events import TaskOpened, TaskSettled
 from edgora.wire.market.transactions import ChainFact, Head
 
-__all__ = ["HistoryResult", "LedgerWriter", "NodeCosts", "bench_history"]
-
 _UES = 64
 """The number of UEs. Each submits a task in every second block."""
 _BLOCK_MS = 400

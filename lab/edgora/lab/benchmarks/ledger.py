@@ -18,8 +18,6 @@ from edgora.lab.benchmarks.rates import WriteLoad, WriteRates, measure_rates, ru
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS, FundedSenders, NoopTransactions
 from edgora.wire.errors import Refused
 
-__all__ = ["LedgerResult", "bench_ledger"]
-
 _WRITE_OCTETS = 150
 """The size of one transaction or etcd put, in bytes."""
 _GOAL_P99_MS = 100.0

@@ -33,16 +33,6 @@ from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.events import BatchFrozen, TaskSettled
 
-__all__ = [
-    "LoadOptions",
-    "LoadResult",
-    "OverloadResult",
-    "bench_load",
-    "paid_per_s",
-    "sample_picture",
-    "spread_clients",
-]
-
 _PICTURE_SIDE = 48
 """The width and height of the picture, in pixels."""
 _DEPOSIT_WEI = 10**15

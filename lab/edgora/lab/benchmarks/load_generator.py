@@ -17,8 +17,6 @@ import uvloop
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["ExpectedReply", "GeneratorResult", "encode_post", "generate_load"]
-
 _STATUS_OK = b"HTTP/1.1 200"
 _CONTENT_LENGTH = re.compile(rb"\r\ncontent-length: *(\d+)", re.IGNORECASE)
 _RETRY_S = 0.05

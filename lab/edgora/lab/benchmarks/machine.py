@@ -9,8 +9,6 @@ import msgspec
 
 from edgora.crypto.sign import recover_public_key, sign_digest
 
-__all__ = ["Machine", "measure_check_us"]
-
 _CHECKS = 2_000
 """How many signature checks are timed by default."""
 

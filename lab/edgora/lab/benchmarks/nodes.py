@@ -33,8 +33,6 @@ from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import Unavailable
 
-__all__ = ["NodeProcesses", "node_processes", "process_cpu_ms"]
-
 _CATCH_UP_TIMEOUT_S = 300.0
 """How long a restarted node may take to catch up."""
 _POLL_S = 0.05

@@ -6,8 +6,6 @@ from edgora.allocator.live import LiveRound
 from edgora.allocator.table import Plan
 from edgora.city.choices import Answer, DeviceView
 
-__all__ = ["Edf", "Sooner"]
-
 
 class Sooner:
     """A device policy: the phone or its own server, whichever should have the result sooner."""

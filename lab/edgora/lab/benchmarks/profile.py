@@ -24,8 +24,6 @@ import psutil
 
 from edgora.wire.errors import Refused
 
-__all__ = ["CpuProfile", "find_py_spy", "profile_processes"]
-
 _SAMPLES_PER_S = 100
 _CAUSES = {
     "signatures": r"wallycore|crypto/sign|crypto/keys|cryptography/",

@@ -16,8 +16,6 @@ from edgora.deploy.reports.run import percentile
 from edgora.lab.benchmarks.load_generator import ExpectedReply, generate_load
 from edgora.lab.benchmarks.machine import Machine
 
-__all__ = ["LoopResult", "WriteLoad", "WriteRates", "measure_rates", "run_closed_loop"]
-
 _WARM_UP_WRITES = 4_000
 """The number of writes before the measurement begins."""
 _HEADROOM = 1.5

@@ -22,8 +22,6 @@ from edgora.lab.benchmarks.rates import WriteLoad
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS, FundedSenders, NoopTransactions
 from edgora.wire.errors import Refused
 
-__all__ = ["CommitGaps", "RecoveryResult", "bench_recovery"]
-
 _SMALL_OCTETS = 150
 """The size in bytes of an ordinary transaction or etcd put."""
 _REQUESTS_PER_S = 50.0

@@ -22,8 +22,6 @@ from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes, process_c
 from edgora.node.host.settings import AdvertSettings
 from edgora.outbound.clients import async_http_client
 
-__all__ = ["LedgerSample", "PlatformSample", "RetentionResult", "bench_retention", "idle_days", "load_with_tasks"]
-
 _SAMPLES = 5
 _FAST_ADVERT_MS = 10_000
 """The shortest life that an advert may have."""

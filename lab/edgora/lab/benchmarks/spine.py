@@ -38,8 +38,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["KernelLatency", "ModeResult", "SpineResult", "bench_spine"]
-
 _REPEATS = 5
 """How often each kernel is called directly."""
 _WALL_LIMIT_MS = 60_000

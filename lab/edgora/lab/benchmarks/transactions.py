@@ -19,8 +19,6 @@ from edgora.lab.benchmarks.rates import WriteLoad
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 
-__all__ = ["NO_RATE_LIMITS", "FundedSenders", "NoopTransactions", "new_wallets"]
-
 NO_RATE_LIMITS = {
     f"EDGORA_LIMITS__{name}": "1000000000" for name in ("TX_PER_S", "TX_BURST", "REQUESTS_PER_S", "REQUEST_BURST")
 }

@@ -18,18 +18,6 @@ from edgora.deploy.scenario import Scenario, parse
 from edgora.lab.policy_sim import run_virtual
 from edgora.lab.policy_sim.run import VirtualRun
 
-__all__ = [
-    "CASES",
-    "CITY",
-    "DECIDERS",
-    "Case",
-    "VirtualSpeed",
-    "bench_decider",
-    "bench_deciders",
-    "bench_virtual",
-    "scenario_of",
-]
-
 
 class Case(NamedTuple):
     servers: int

@@ -17,8 +17,6 @@ from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx
 from edgora.wire.market.transactions import ChainFact, Head, MarketParams, ServerRegistered, TaskState, code_name
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["BlockTimes", "BusyMarket", "QueueResult", "bench_queue"]
-
 SERVERS = 40
 _VALIDATORS, _TASKS_PER_ACCOUNT, _REPEATS = 4, 10, 15
 _BLOCK_MS, _LATER_MS = 100, 1_800_000

@@ -25,17 +25,6 @@ from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.events import TaskOpened, TaskRefunded, TaskSettled
 
-__all__ = [
-    "CheckResult",
-    "check_ledgers",
-    "check_new_task",
-    "find_evidence",
-    "find_forks",
-    "find_lost_tasks",
-    "until_caught_up",
-    "until_tasks_ended",
-]
-
 _POLL_S = 0.25
 _LEDGER_POLL_S = 2.0
 _PAGE_SIZE = 10_000

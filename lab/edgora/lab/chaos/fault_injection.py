@@ -27,8 +27,6 @@ from edgora.lab.benchmarks.nodes import NodeProcesses
 from edgora.node.lies import LieFile, set_clock_offset
 from edgora.ports.faults import Lie
 
-__all__ = ["FaultInjector"]
-
 _POLL_S = 0.25
 _EXIT_GRACE_S = 10.0
 """An exit within this time after a full disk was healed is attributed to that fault, and is not a crash."""

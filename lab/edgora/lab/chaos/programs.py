@@ -27,8 +27,6 @@ from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["ProgramLoad", "ProgramTally", "copy_output", "copy_program", "find_plaintext"]
-
 _FACTOR = 6364136223846793005
 _ROUNDS = 400_000_000
 _FUEL_PER_ROUND = 24

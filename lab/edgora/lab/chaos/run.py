@@ -29,8 +29,6 @@ from edgora.ue.plan import draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord
 from edgora.wire.errors import Refused
 
-__all__ = ["CHAOS_SETTINGS", "ChaosResult", "run_chaos"]
-
 CHAOS_SETTINGS = (
     "name=chaos",
     "market.batch_ms=3000",

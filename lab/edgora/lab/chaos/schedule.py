@@ -15,8 +15,6 @@ from edgora.deploy.scenario.faults import check_faults
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import max_faulty
 
-__all__ = ["describe_fault", "replay_toml", "with_explicit_faults"]
-
 _FIRST_FAULT_S = 1.0
 """The start time of the first random fault."""
 _MIN_FAULT_S = 0.5

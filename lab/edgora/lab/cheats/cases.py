@@ -16,8 +16,6 @@ from edgora.lab.cheats.trial import Trials
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.wire.errors import Broken
 
-__all__ = ["Cases"]
-
 _MOST_SALTS = 12
 _LONGEST_SHARING = 2
 """Longer cases are few, and have little in common."""

@@ -27,8 +27,6 @@ from edgora.wire.market import times
 from edgora.wire.market.events import ResultFiled
 from edgora.wire.market.transactions import STOPPED_CODES, OfferFlag, ResultCode, ResultHash, TaskState
 
-__all__ = ["ROTATIONS", "Branch", "DrawKind", "compose_block", "kinds_of_draws"]
-
 ROTATIONS = 12
 """A draw starts at one of the 2, 3, 4 or 6 servers that may audit. Among this many, each start is equally frequent."""
 _NOOP_LANE = 200

@@ -20,8 +20,6 @@ from edgora.wire.ledger.blocks import Kind, Receipt, SignedTx
 from edgora.wire.market.transactions import LongOffer, ResultCode, ResultHash, TaskPayload
 from edgora.wire.tasks import peer
 
-__all__ = ["MEASURING_S", "DistantDelays", "EarlySeams"]
-
 MEASURING_S = 5
 """The time in which nodes come to know their distances."""
 _ROUND_TRIP_S, _JITTER_SHARE = 0.046, 0.15

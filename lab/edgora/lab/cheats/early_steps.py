@@ -25,20 +25,6 @@ from edgora.wire.ledger.blocks import Kind, Receipt
 from edgora.wire.market.transactions import Held, HeldPart, LongOffer, ResultCode, ResultHash
 from edgora.wire.tasks import peer
 
-__all__ = [
-    "EARLY_COPY",
-    "EARLY_FILING",
-    "EARLY_HOLD",
-    "FORGERY",
-    "MADE_UP",
-    "OFFER",
-    "ORDER",
-    "ORDERING",
-    "Offered",
-    "Timing",
-    "bulk_of",
-]
-
 _LATE_S = 8
 _HONEST_VALIDATORS = tuple(server for server in range(VALIDATORS) if server not in FAULTY)
 MADE_UP = Envelope(bytes(160), b"made up 1234", b"made up", bytes(16), (Recipient(bytes(32), bytes(384)),))

@@ -10,8 +10,6 @@ from typing import NoReturn, TypeVar
 
 from edgora.wire.errors import Broken
 
-__all__ = ["in_fork"]
-
 T = TypeVar("T")
 
 

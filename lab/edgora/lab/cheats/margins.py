@@ -15,8 +15,6 @@ from edgora.lab.cheats.scenes import FAULTY, Scene
 from edgora.lab.cheats.steps import ADVERT, CALL, DELIVERY, FILING, HOLD, PROGRAM, SUBMIT, UPLOAD, UPLOAD_AGAIN
 from edgora.lab.platform_sim.echo_runner import SPIN_SPEED
 
-__all__ = ["COST_OF_ORDINARY", "MARGINS", "UNPAID_WORK", "Margin", "granted", "rests_on_its_word"]
-
 COST_OF_ORDINARY = Fraction(3, 4)
 """The most that a processor may cost, as a share of what ordinary code earns on it, if honest work is to pay."""
 UNPAID_WORK = "a server leaves out a run that would not have paid"

@@ -20,8 +20,6 @@ from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.packs import ChannelInput
 from edgora.wire.tasks.runtimes import PAGE, WASI
 
-__all__ = ["ACCOUNTS", "HEAD_START_S", "NEIGHBOUR", "Neighbours"]
-
 ACCOUNTS = 6
 HEAD_START_S = 2.0
 """The seconds by which the attackers start before the scene's user."""

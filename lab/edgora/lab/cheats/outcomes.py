@@ -17,8 +17,6 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import OfferFlag, Reason, ResultCode, TaskState
 from edgora.wire.units import Wei
 
-__all__ = ["Case", "Observer", "Outcome", "Weighed"]
-
 
 @dataclass
 class Outcome:

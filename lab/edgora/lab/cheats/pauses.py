@@ -11,8 +11,6 @@ from collections.abc import Sequence
 from edgora.lab.cheats.program import ProgramRunner
 from edgora.lab.cheats.script import Script
 
-__all__ = ["pause_s"]
-
 _QUIET_S = 6.0
 """More than a call between servers may take."""
 _SHARE = 0.5

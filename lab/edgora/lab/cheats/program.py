@@ -21,23 +21,6 @@ from edgora.wire.tasks.inputs import OutputFile, ProgramInput, ProgramOutput
 from edgora.wire.tasks.runtimes import CLASSIC, PYTHON, kind_of
 from edgora.wire.units import Fuel, Millis
 
-__all__ = [
-    "CALLS",
-    "FUEL_LIMIT",
-    "KINDS",
-    "NATIVE_ENGINES",
-    "RIGHT_STDOUT",
-    "SHORT_FUEL",
-    "SLOWNESS_PERCENT",
-    "UNRUNNABLE",
-    "FixedProgram",
-    "ProgramRunner",
-    "bare_program",
-    "program",
-    "short_call",
-    "true_result",
-]
-
 FUEL_LIMIT = 4 * SPIN_SPEED
 SHORT_FUEL = SPIN_SPEED
 """The limit of a short call. Each kind of program then takes a like part of its fuel and its time."""

@@ -27,8 +27,6 @@ from edgora.lab.cheats.steps import ADVERT, CANCEL, DEADLINE, DOUBT, FUNCTION, L
 from edgora.lab.platform_sim.echo_runner import SPIN_SPEED
 from edgora.wire.tasks.packs import START_FUEL
 
-__all__ = ["gain_of", "violations"]
-
 _COST_OF_SLOW = Fraction(1, 16)
 """`COST_OF_ORDINARY` for a program that is slow for its fuel."""
 _LONGEST_WAIT_MS = 10_000

@@ -6,8 +6,6 @@ Servers 0 to 3 are validators, and 4 and 5 are strangers. The faulty ones act to
 from collections.abc import Mapping
 from typing import NamedTuple
 
-__all__ = ["FAULTY", "GRACE_S", "SCENES", "SERVERS", "SIZES", "VALIDATORS", "Scene"]
-
 VALIDATORS, SERVERS = 4, 6
 FAULTY = frozenset((1, 4, 5))
 """As many validators as four tolerate, and both strangers."""

@@ -10,8 +10,6 @@ from edgora.compute.limits import RunResult
 from edgora.lab.platform_sim.idle_time import ForkableLoop
 from edgora.lab.platform_sim.platform import SimulatedPlatform
 
-__all__ = ["USER", "Actor", "Deviation", "Script", "ServedPack", "Step", "Turn", "Way", "do_nothing"]
-
 M = TypeVar("M")
 R = TypeVar("R")
 USER = -1

@@ -39,8 +39,6 @@ from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 
-__all__ = ["FaultyServer", "UsersTransport", "WatchedTaskRunner", "offer_steps", "watch_keys"]
-
 _is_audit = ContextVar[bool]("is_audit")
 """For the runner, which is not told whose task it computes."""
 

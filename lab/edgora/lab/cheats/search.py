@@ -18,8 +18,6 @@ from edgora.lab.cheats.steps import STEPS
 from edgora.lab.cheats.trial import trials_of
 from edgora.wire.errors import Refused
 
-__all__ = ["DEVIATIONS", "Finding", "Plan", "Report", "parse_case", "quick_plans", "replay", "scene_plans", "search"]
-
 DEVIATIONS = tuple(Deviation(step.name, way) for step in STEPS.values() for way in step.ways)
 _LONGER_CASES = 15
 _LONGER_SIZES = (3, 4, 5, 6)

@@ -19,8 +19,6 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["SERIES", "SERIES_CASES", "SeriesCase", "check_series"]
-
 SERIES = "series"
 """The name of this scene."""
 _CALLS = 6

@@ -46,8 +46,6 @@ from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Broken, EdgoraError
 from edgora.wire.market.transactions import ResultCode
 
-__all__ = ["Trials", "trials_of"]
-
 _LOWEST_ASK = Decimal("0.015")
 """It is far enough below the default to outweigh the source's share."""
 _SHORT_PRICE, _DEAR_ASK = Decimal("0.03"), Decimal("0.06")

@@ -8,8 +8,6 @@ from edgora.allocator import papers
 from edgora.deploy.scenario import Scenario
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["SERVED_SETTINGS", "grants_policy", "paper_settings", "with_few_slots"]
-
 _PLANNERS = {"tcr": "tcr:dashf", "dpe": "dpe:daur"}
 _MAX_PLANNED_UES = 16
 """The papers' planners take seconds for more devices."""

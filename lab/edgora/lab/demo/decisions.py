@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from edgora.allocator import papers
 from edgora.deploy.reports.run import Report
 
-__all__ = ["decisions"]
-
 _BUILT_IN = {"greedy", "greedy-global", "associated", "deadline"}
 
 

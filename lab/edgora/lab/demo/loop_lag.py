@@ -2,8 +2,6 @@
 
 import asyncio
 
-__all__ = ["mean_lag_ms", "overload_of"]
-
 _TICK_S = 0.02
 _MOST_LAG_MS = 250
 """A task passes through the loop dozens of times, so this much lag adds many seconds to it."""

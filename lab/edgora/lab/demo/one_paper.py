@@ -22,8 +22,6 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.lab.demo.run import run_demo
 from edgora.wire.errors import Refused
 
-__all__ = ["Comparison", "PaperRun", "Row", "run_paper", "scenario_of"]
-
 _PARTS: Mapping[str, papers.Part] = {"policy": "rounds", "fleet.allocation": "plans", "fleet.mining.policy": "mining"}
 """The part of a paper whose algorithms each key of a scenario names."""
 

@@ -13,8 +13,6 @@ from edgora.ue.roaming import Roaming
 from edgora.wire.market.events import AdvertFiled, TaskAssigned
 from edgora.wire.market.transactions import OfferFlag
 
-__all__ = ["with_pricing"]
-
 T = TypeVar("T")
 
 

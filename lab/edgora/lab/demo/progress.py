@@ -8,8 +8,6 @@ from rich.console import Console
 from edgora.ue.records import TaskRecord
 from edgora.ue.story import describe_ending
 
-__all__ = ["TaskProgress"]
-
 _LINE_EVERY_S = 3.0
 
 

@@ -12,8 +12,6 @@ from edgora.deploy.reports.run import CallLine
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.runtimes import PYTHON
 
-__all__ = ["call_function", "collatz"]
-
 _PLAIN_CALLS, _CHANNEL_CALLS = 5, 51
 _COLLATZ_START = 27
 _DEPOSIT_WEI = 10**17

@@ -46,17 +46,6 @@ from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.story import story_of
 from edgora.wire.errors import Unavailable
 
-__all__ = [
-    "DEMO_SETTINGS",
-    "load_city_with_papers",
-    "load_demo_scenario",
-    "run_demo",
-    "run_scenario",
-    "run_serving",
-    "serve",
-    "wait_live",
-]
-
 DEMO_SETTINGS = (
     "name=demo",
     "market.batch_ms=3000",

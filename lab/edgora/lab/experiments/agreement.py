@@ -13,8 +13,6 @@ from edgora.lab.experiments.sweep import ScenarioWork
 from edgora.ports.workers import Workers
 from edgora.wire.errors import Unavailable
 
-__all__ = ["MAX_POINTS", "MAX_RELATIVE", "Agreement", "Comparison", "Means", "compare", "measure_agreement"]
-
 MAX_RELATIVE = 0.15
 """How far virtual time may be from a live run in utility and in median latency, as a share of the live figure."""
 MAX_POINTS = 0.05

@@ -11,8 +11,6 @@ from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 
-__all__ = ["ask", "clock_ahead_ms"]
-
 T = TypeVar("T")
 _ANSWER_S = 10.0
 

@@ -10,8 +10,6 @@ from edgora.deploy.scenario.faults import check_faults
 from edgora.ports.faults import Act, FaultOrder, Faults, Lie
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
 
-__all__ = ["Change", "FaultSchedule", "check_schedule"]
-
 _KINDS = (Act.KILL.value, Act.PAUSE.value, Act.CUT.value, *(lie.value for lie in Lie))
 
 

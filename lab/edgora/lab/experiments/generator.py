@@ -9,8 +9,6 @@ from typing import NamedTuple
 from edgora.allocator.outcomes import TaskOutcome
 from edgora.lab.demo.loop_lag import mean_lag_ms
 
-__all__ = ["Busy", "busy_for", "generator_figures"]
-
 _MOST_CPU_SHARE, _MOST_LAG_MS = 0.8, 25.0
 """All phones are one event loop, through which a task passes dozens of times."""
 _MOST_WAIT_SHARE = 1 / 3

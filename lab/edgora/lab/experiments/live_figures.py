@@ -19,8 +19,6 @@ from edgora.lab.experiments.live_points import LIVE, Column, FigureRuns
 from edgora.lab.experiments.sweep import ScenarioWork
 from edgora.wire.errors import Unavailable
 
-__all__ = ["measure_figure"]
-
 
 def measure_figure(
     item: str, out: Path, setting: Setting, note: Note, make_work: Callable[[str], Work] = ScenarioWork

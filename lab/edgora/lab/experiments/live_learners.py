@@ -22,8 +22,6 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.lab.policy_sim import VirtualRun
 from edgora.wire.market.work import PPM, GrantsInstance
 
-__all__ = ["LIVE", "compare", "mining_reward", "race_reputation", "round_utility"]
-
 LIVE = "live"
 """The name of the policy that the scenario has."""
 _BUDGET_S = 60.0

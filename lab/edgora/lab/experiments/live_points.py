@@ -12,8 +12,6 @@ from typing import NamedTuple
 from edgora.allocator.experiment.pieces import Settings
 from edgora.allocator.reproduce.live import Trend
 
-__all__ = ["LIVE", "Column", "FigureRuns"]
-
 
 class Column(NamedTuple):
     """One column in the table of a live figure."""

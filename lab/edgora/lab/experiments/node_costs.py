@@ -13,8 +13,6 @@ from edgora.outbound.clients import async_http_client
 from edgora.telemetry.costs import CPU, MEMORY, MESSAGE_TYPES, MESSAGES, RECEIVED, SENT
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["Costs", "read_costs", "spent"]
-
 _TIMEOUT_S = 2
 _MAX_REPLY_BYTES = 64 * 1024
 _COLUMNS = {CPU: "cpu_s", MEMORY: "memory_bytes", SENT: "sent_bytes", RECEIVED: "received_bytes", MESSAGES: "messages"}

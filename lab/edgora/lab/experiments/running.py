@@ -38,8 +38,6 @@ from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.events import TaskSettled
 from edgora.wire.urls import shown_url
 
-__all__ = ["Payer", "RunningWork"]
-
 _FIGURES = (
     "throughput_per_s",
     "latency_p50_ms",

@@ -24,8 +24,6 @@ from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.events import Event, TaskOpened, TaskSettled
 from edgora.wire.urls import shown_url
 
-__all__ = ["RunningLedger"]
-
 _POLL_S, _REST_S, _EVENTS_S = 0.5, 60.0, 120.0
 _MOST_EVENT_BYTES = 2**30
 

@@ -17,8 +17,6 @@ from edgora.wire.consortium.genesis import Genesis, work_params
 from edgora.wire.errors import Refused
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = ["on_platform"]
-
 _OWN_KEYS = "name seed fleet.* city.* workloads* groups* device.* chaos.* virtual.processor_speed servers.*.compute_w servers.*.radio"
 """The keys of the phones, and of the model of their radio and energy. All others describe a platform."""
 _UNUSED_KEYS = "ports.* faults.allowed chain.kind chain.rpc_url models virtual.*"

@@ -33,8 +33,6 @@ from edgora.lab.experiments.watch import Watch
 from edgora.ue.plan import own_paths
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = ["DEMO_SCENARIO", "ScenarioWork", "report_metrics"]
-
 DEMO_SCENARIO = "demo"
 """The name that selects the default scenario of `edgora demo`."""
 _MAX_WHY_CHARS = 1_000

@@ -22,8 +22,6 @@ from edgora.ue.records import FleetRun
 from edgora.wire import rest
 from edgora.wire.market.events import Event, ServerNotLive, SlowRunJudged, Verdict
 
-__all__ = ["Watch"]
-
 _SAMPLE_S = 2.0
 """A node that is killed takes with it the costs since its last sample."""
 _LAST_TRIES = 10

@@ -18,8 +18,6 @@ from edgora.wire.errors import Refused, RuleRefused, Unavailable
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.market.transactions import BatchSettled, ChainFact, ServerMetaChanged, ServerRegistered, ServerSlashed
 
-__all__ = ["CODE", "STAKE", "FakeChain"]
-
 CODE = keccak(b"contract")
 STAKE = 10**18
 _GAS_ROWS = {

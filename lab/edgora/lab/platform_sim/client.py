@@ -11,8 +11,6 @@ from edgora.ports.clock import Clock
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Dispute
 
-__all__ = ["SimulatedClient"]
-
 _DISPUTE_LANE = 2
 
 

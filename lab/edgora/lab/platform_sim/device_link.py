@@ -10,8 +10,6 @@ import httpx2
 
 from edgora.lab.platform_sim.network import PACED
 
-__all__ = ["DeviceLink", "Outage"]
-
 Outage = Literal["silence", "blackhole", "reset", "login"]
 """Connections outlast a silence. After a blackhole they stay silent for ever, as when the device has a new address."""
 _Way = Literal["up", "down"]

@@ -6,8 +6,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-__all__ = ["scratch_folder"]
-
 _IN_MEMORY = Path("/dev/shm")  # noqa: S108 - only the parent of a folder that `tempfile` makes
 _LEAST_FREE_BYTES = 8 * 2**30
 """Nodes take their quotas from the size of the disk, and a container's folder in memory is tiny."""

@@ -10,8 +10,6 @@ from edgora.wire.tasks.module import ModuleInfo, inspect
 from edgora.wire.tasks.runtimes import CLASSIC, ENVIRONMENT, kind_of
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["SPIN_SPEED", "WASM", "EchoRunner"]
-
 SPIN_SPEED = 10**9
 WASM = bytes.fromhex(
     # (module (memory (export "memory") 1) (func (export "alloc") (param i32) (result i32) i32.const 0)

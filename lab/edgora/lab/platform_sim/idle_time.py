@@ -12,8 +12,6 @@ from typing import Any, TypeVar
 
 from edgora.wire.units import Millis
 
-__all__ = ["ForkableLoop", "IdleTimeLoop", "LoopClock", "run_in_virtual_time"]
-
 T = TypeVar("T")
 
 

@@ -37,8 +37,6 @@ from edgora.wire.ledger.application import Writes
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, SignedTx, Vote, quorum, tx_leaves
 from edgora.wire.ledger.members import Handover
 
-__all__ = ["FakeConsensus", "InstantLedger", "MemoryStore"]
-
 
 class MemoryStore:
     """ports.store.BlockStore in lists."""

@@ -15,8 +15,6 @@ from edgora.ports.clock import Clock
 from edgora.ports.files import FoundFile
 from edgora.wire.tasks.files import Manifest
 
-__all__ = ["MemoryDisks"]
-
 _DISK_BYTES = 64 * 2**30
 
 

@@ -12,8 +12,6 @@ from edgora.foundation.stopping import cancel_and_wait
 from edgora.lab.platform_sim.seeds import Delays
 from edgora.lab.platform_sim.sockets import SimulatedSocket
 
-__all__ = ["PACED", "Application", "Message", "Network", "OpenRequests", "Receive", "Send"]
-
 PACED = "paced"
 """The extension of a request whose body reaches the node piece by piece, as its stream yields it."""
 T = TypeVar("T")

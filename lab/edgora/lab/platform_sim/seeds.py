@@ -11,8 +11,6 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from edgora.crypto.keys import KEY_BITS, SealingKey
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["Delays", "Entropy", "known_sealing_key"]
-
 _PRIME_GAPS = (3453, 4977, 7769, 8333, 9923, 10859, 11429, 11795, 11843, 11877, 16359, 16595, 19547)
 """The distances of the largest primes below 2 ** 1536 from it. Searching for a prime takes half a second."""
 _PRIME_PAIRS = tuple(combinations([2 ** (KEY_BITS // 2) - gap for gap in _PRIME_GAPS], 2))

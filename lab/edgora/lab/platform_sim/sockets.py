@@ -8,8 +8,6 @@ import httpx2
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
-__all__ = ["SimulatedSocket"]
-
 
 class SimulatedSocket(httpx2.AsyncByteStream):
     def __init__(self, delay: Callable[[], Awaitable[None]]) -> None:

@@ -14,8 +14,6 @@ from edgora.allocator.solvers import Found, Search, StepClock
 from edgora.deploy.scenario import Scenario, Virtual
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
-__all__ = ["Allocators", "BudgetedPolicy", "Thinking", "policies_of_servers"]
-
 _Answer = TypeVar("_Answer")
 
 

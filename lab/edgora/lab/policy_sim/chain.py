@@ -20,8 +20,6 @@ from edgora.wire.market.transactions import (
     SettlementPayload,
 )
 
-__all__ = ["Chain"]
-
 _SETTLE_MS = 500
 """From a batch's certificate until the validators have read its payment, on a development chain."""
 

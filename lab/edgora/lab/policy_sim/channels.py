@@ -24,8 +24,6 @@ from edgora.wire.market.times import OPEN_MS
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_FUEL, MAX_PACK_BYTES, OfferFlag, ResultCode, ResultHash
 from edgora.wire.tasks.packs import START_FUEL
 
-__all__ = ["Channels"]
-
 _HEAD_START_MS = 1_000
 """Phones open the channel to their own server this long before the run, as an application does when it starts."""
 _PACK_BYTES = 128

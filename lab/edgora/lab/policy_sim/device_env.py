@@ -21,8 +21,6 @@ from edgora.lab.policy_sim.env import scenario_with
 from edgora.lab.policy_sim.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
 
-__all__ = ["DeviceAgent", "DeviceEnv"]
-
 _SHARES = (1.0, 0.75, 0.5)
 _FEATURES = 10
 _LATENCY, _SERVER_TIME, _BACKLOG = 0, 5, 8

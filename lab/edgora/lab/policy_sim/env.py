@@ -24,8 +24,6 @@ from edgora.foundation.numpy_values import takes_numpy
 from edgora.lab.policy_sim.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
 
-__all__ = ["AgentPolicy", "CityEnv", "scenario_with"]
-
 _AGENT = "agent"
 """The name of the policy in the market, and in the run's record."""
 _TASK_FEATURES, _SERVER_FEATURES = 6, 6

@@ -19,7 +19,6 @@ from edgora.wire.units import FINE_PER_WHOLE, Fuel, Millis, Octets
 if TYPE_CHECKING:
     from edgora.compute.sandbox import Sandbox
 
-__all__ = ["CountedTask", "errand_of", "errands_of"]
 
 _SAMPLES = 32
 """How many inputs of each kernel are run to learn their fuel. Later tasks take these in turn."""

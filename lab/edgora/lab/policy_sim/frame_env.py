@@ -21,8 +21,6 @@ from edgora.lab.policy_sim.env import scenario_with
 from edgora.lab.policy_sim.run import VirtualRun, warn_of_unused_keys
 from edgora.wire.errors import Refused
 
-__all__ = ["FrameAgent", "FrameEnv"]
-
 _SUMMED, _OF_PHONE = 4, 7
 """So many first columns of an observation add up over a phone's tasks, and so many precede those of the servers."""
 _MOST = 4.0

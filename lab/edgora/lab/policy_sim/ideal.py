@@ -30,8 +30,6 @@ from edgora.wire.market.instances import LongOpenTask
 from edgora.wire.market.transactions import Allocation
 from edgora.wire.units import whole_price
 
-__all__ = ["IdealPlatform"]
-
 _ASK_AGAIN_MS = 100
 """A policy that lets a task wait is asked again after this long, unless something happens before."""
 _QUEUED_AT = attrgetter("stage_began_ms")

@@ -24,8 +24,6 @@ from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx, Tx
 from edgora.wire.units import FINE_PER_WHOLE, Address
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["ENGINE", "START_MS", "Ledger", "address_of", "signature_of"]
-
 START_MS = 1_700_000_000_000
 """The ledger's time at which a run begins."""
 ENGINE = "virtual"

@@ -10,8 +10,6 @@ from edgora.allocator.formats.arrays import Floats32
 from edgora.lab.policy_sim.device_env import DeviceEnv
 from edgora.wire.errors import Refused
 
-__all__ = ["PhonesEnv"]
-
 
 class PhonesEnv(AECEnv):  # type: ignore[misc]
     """A phone has its turn when one of its tasks is ready. Its reward is minus the cost of its own tasks."""

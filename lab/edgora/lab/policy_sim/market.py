@@ -26,8 +26,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened, TermsFiled
 from edgora.wire.market.transactions import Allocation, Cancel, Offer, OfferFlag, RoundInstance
 
-__all__ = ["MarketPlatform"]
-
 _EXPIRES_AFTER_MS = 4_000
 """The deadline of a task that is meant to expire, as in a live fleet."""
 _SOLE = "sole"

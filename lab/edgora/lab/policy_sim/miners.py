@@ -15,8 +15,6 @@ from edgora.lab.policy_sim.trips import Platform
 from edgora.ue.miner import PUZZLE_KERNEL, draw_puzzle, load_miner
 from edgora.ue.plan import Arrival
 
-__all__ = ["Miners"]
-
 
 class Miners:
     """The phones that mine. A puzzle that one sends is a task like any other, but is not counted among them."""

@@ -30,8 +30,6 @@ from edgora.wire.market.transactions import (
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, WASI
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div, whole_price
 
-__all__ = ["Offered", "Offers"]
-
 _log = logging.getLogger(__name__)
 _NO_DIGEST = bytes(32)
 _MODULE_BYTES = 1_000

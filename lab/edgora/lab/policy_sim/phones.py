@@ -14,8 +14,6 @@ from edgora.lab.policy_sim.plans import Plans
 from edgora.lab.policy_sim.timeline import Timeline
 from edgora.lab.policy_sim.trips import Platform, Trip
 
-__all__ = ["Phones"]
-
 
 class Phones:
     """All phones of a run. `on_idle` is called whenever no task is under way any more."""

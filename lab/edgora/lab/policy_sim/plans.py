@@ -31,8 +31,6 @@ from edgora.market.model.records import Task
 from edgora.ue.replanning import HISTORY
 from edgora.wire.errors import Refused
 
-__all__ = ["Plans", "Wave"]
-
 
 class _Platform(Protocol):
     """What a planner needs of a `trips.Platform`."""

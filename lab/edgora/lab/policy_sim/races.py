@@ -23,8 +23,6 @@ from edgora.wire.market.work import (
     work_prefix,
 )
 
-__all__ = ["Races"]
-
 _BURST_MS = 100
 """Servers hash in bursts of this length, so that a race that outlasts the run costs nothing more."""
 

@@ -10,8 +10,6 @@ from edgora.board.settings import Rival
 from edgora.deploy.scenario import Scenario
 from edgora.lab.policy_sim.run import VirtualRun
 
-__all__ = ["compare_rivals"]
-
 _BASELINES = ("exact", "greedy-global", "random")
 _SEEDS = range(1, 11)
 _PATIENCE_S = 15.0

@@ -28,8 +28,6 @@ from edgora.ue.plan import planning_pause_ms
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
-__all__ = ["VirtualRun", "run_virtual", "warn_of_unused_keys"]
-
 _log = logging.getLogger(__name__)
 _SETUP_MS = 120_000
 """The platform starts this long before the run: time to order the deposits of any fleet over any links."""

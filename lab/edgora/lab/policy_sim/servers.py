@@ -27,8 +27,6 @@ from edgora.wire.market.uplinks import Uplinks
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.units import whole_price
 
-__all__ = ["Servers", "TaskFacts"]
-
 _ADVERT_MS = 600_000
 """How long an advert is valid. It is renewed after half of that."""
 _RETRY_MS = 200

@@ -4,8 +4,6 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any, TypeVarTuple
 
-__all__ = ["Timeline"]
-
 _Arguments = TypeVarTuple("_Arguments")
 
 

@@ -12,8 +12,6 @@ from edgora.lab.policy_sim.errands import CountedTask
 from edgora.lab.policy_sim.plans import Wave
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
-__all__ = ["Platform", "Trip"]
-
 
 @dataclass(slots=True, eq=False)
 class Trip:

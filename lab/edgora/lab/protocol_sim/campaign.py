@@ -19,8 +19,6 @@ from edgora.lab.protocol_sim.signatures import KeyRegistry, StubRegistry
 from edgora.lab.protocol_sim.world import Figures, World
 from edgora.ports.workers import IN_PROCESS, PieceLost
 
-__all__ = ["Job", "SeedResult", "Summary", "campaign", "jobs_of", "run_job", "shrink", "summarise", "to_json"]
-
 # A failed run's `rule` is the id of the property that it violated. `Summary` counts these three separately.
 _AGREEMENT = "P1"
 _DURABILITY = "P3"

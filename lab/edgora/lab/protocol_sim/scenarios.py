@@ -22,8 +22,6 @@ from edgora.lab.protocol_sim.world import Report, World
 from edgora.ledger.config import Params
 from edgora.wire.ledger import pbft
 
-__all__ = ["Scenario", "ScenarioWorld", "Stage", "draw_scenario", "play"]
-
 HEIGHTS = 4
 """The number of relative heights that a stage distinguishes. Votes for higher ones use the mask of the last."""
 

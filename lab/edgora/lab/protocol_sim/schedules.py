@@ -12,8 +12,6 @@ import msgspec
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["BEHAVIOURS", "FAULT_KINDS", "NEMESES", "Fault", "Schedule", "draw_members_schedule", "draw_schedule"]
-
 App = Literal["counter", "market"]
 
 BEHAVIOURS = (

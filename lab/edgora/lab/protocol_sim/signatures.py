@@ -11,8 +11,6 @@ from edgora.crypto.sign import SigningKey, recover
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import ZERO_ADDRESS, Address
 
-__all__ = ["KeyRegistry", "Signer", "StubRegistry"]
-
 _PADDING = bytes(12) + b"\x1b"
 """The padding that extends address and digest to 65 bytes. Its last byte is a valid recovery id (v)."""
 

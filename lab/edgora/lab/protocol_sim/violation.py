@@ -1,7 +1,5 @@
 """The exception that a simulation raises when a check fails."""
 
-__all__ = ["Violation"]
-
 
 class Violation(Exception):
     """A failed check.

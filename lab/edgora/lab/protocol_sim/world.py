@@ -42,8 +42,6 @@ from edgora.ledger.effects import Effects, Executed, Send, SnapshotImage
 from edgora.wire.ledger.blocks import Upgrade
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["Figures", "Report", "World"]
-
 MIN_EVENTS = 3_000
 """The safety phase is extended until the run has had this many events."""
 

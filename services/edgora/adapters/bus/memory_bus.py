@@ -13,8 +13,6 @@ from edgora.foundation.timeouts import within
 from edgora.ports.bus import Delivery
 from edgora.wire.errors import Unavailable
 
-__all__ = ["MemoryBus"]
-
 
 @dataclass(slots=True)
 class _Group:

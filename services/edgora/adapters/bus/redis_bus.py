@@ -23,8 +23,6 @@ from edgora.ports.bus import Delivery
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.urls import ESCAPE_FIX, shown_url
 
-__all__ = ["RedisBus"]
-
 _FIELD = b"d"
 """The name of the only field of a stream entry."""
 _MAX_WAIT_MS = 5_000

@@ -4,8 +4,6 @@ from edgora.adapters.bus.socket_bus import SCHEME, SocketBus
 from edgora.ports.bus import Bus
 from edgora.wire.errors import Refused
 
-__all__ = ["open_bus"]
-
 _PREFIX = "edgora"
 
 

@@ -22,8 +22,6 @@ from edgora.foundation.decoding import prepared
 from edgora.ports.bus import Bus, Delivery
 from edgora.wire.errors import Unavailable
 
-__all__ = ["SCHEME", "SocketBus", "serve_bus"]
-
 T = TypeVar("T")
 
 SCHEME = "embedded://"

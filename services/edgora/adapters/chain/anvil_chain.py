@@ -11,9 +11,6 @@ from edgora.adapters.chain.local_chain import LocalChain, fetch_package, package
 from edgora.adapters.child_group import ChildGroup
 from edgora.wire.errors import Unavailable
 
-__all__ = ["ANVIL_INSTALL_COMMAND", "Anvil", "find_anvil", "install_anvil", "start_anvil"]
-
-
 _ARCHITECTURE = "arm64" if platform.machine().lower() in {"aarch64", "arm64"} else "amd64"
 _PACKAGE = f"@foundry-rs/anvil-{sys.platform}-{_ARCHITECTURE}@1.7.1"
 """The binary's own package. As an optional part of `@foundry-rs/anvil`, npm would leave it out under an older Node than it asks for."""

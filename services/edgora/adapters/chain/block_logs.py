@@ -17,8 +17,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["bloom_of", "logs_in_block", "matching_logs"]
-
 
 def bloom_of(item: bytes) -> int:
     """Return the three bits that a log's address or topic sets in a header's filter."""

@@ -22,17 +22,6 @@ from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, NotFound, Refused, WireError
 
-__all__ = [
-    "Deployment",
-    "check_deployment",
-    "check_evm_version",
-    "deploy_first",
-    "deploy_settlement",
-    "describe_deployment",
-    "read_deployment",
-    "write_deployment",
-]
-
 
 class Deployment(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The JSON deployment file. Addresses and hashes are 0x-prefixed hex, so that other tools can read them."""

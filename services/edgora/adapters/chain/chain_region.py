@@ -24,8 +24,6 @@ from edgora.wire.chain.settlement import market_address
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, NotFound, RuleRefused
 
-__all__ = ["ensure_region"]
-
 
 async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters: ContractParameters) -> Deployment:
     """Create a region of the shared contract at the address `shared`, unless the region already exists.

@@ -12,8 +12,6 @@ from edgora.wire.errors import RuleRefused, Unavailable
 from edgora.wire.market.transactions import ChainFact, Fact
 from edgora.wire.rest.explorer import ContractCall, ContractEvent
 
-__all__ = ["Interface", "Log", "describe_call", "facts_from_logs", "interface", "positions_of_other_calls"]
-
 _MAX_EVENTS, _MAX_BYTES, _MAX_TEXT = 16, 32, 400
 _SELECTOR_BYTES = 4
 """Calldata and revert data begin with a selector of this length, which names the function or the error."""

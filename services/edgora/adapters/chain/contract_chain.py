@@ -35,9 +35,6 @@ from edgora.wire.ledger.members import Handover, members_hash
 from edgora.wire.ledger.pbft import SignedVote
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["PAYOUT_GAS_LIMIT", "ContractChain"]
-
-
 PAYOUT_GAS_LIMIT = 100_000
 """The gas limit of a call that pays an address. Where a new account alone costs more, that is added.
 

@@ -16,8 +16,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError
 from edgora.wire.urls import split_urls
 
-__all__ = ["report_contract"]
-
 _TIMEOUT_S = 20.0
 _FIRST_PAUSE_S, _MAX_PAUSE_S = 0.25, 10.0
 _WORD = 32

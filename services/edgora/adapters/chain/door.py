@@ -19,8 +19,6 @@ from contextlib import suppress
 from edgora.web.own_hosts import OwnHosts, named_origins, problem_body
 from edgora.wire.errors import Forbidden
 
-__all__ = ["Door", "hidden_address"]
-
 _HOSTS = OwnHosts("chain", "call 127.0.0.1")
 _CHUNK_BYTES = _MAX_HEAD_BYTES = 64 * 1024
 _EXTENSION = re.compile(rb"(chrome|moz|safari-web)-extension://[0-9A-Za-z-]{1,64}")

@@ -11,8 +11,6 @@ from eth_keys.exceptions import BadSignature
 
 from edgora.crypto.sign import public_key_of, recover_public_key, sign_digest
 
-__all__ = ["Backend", "private_key", "use_libsecp256k1"]
-
 
 class Backend(NativeECCBackend):
     """eth-keys writes a public key without its first byte."""

@@ -32,8 +32,6 @@ from edgora.wire.errors import Refused, RuleRefused
 from edgora.wire.rest.explorer import ContractCall
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["EvmChain"]
-
 use_libsecp256k1()
 
 P = ParamSpec("P")

@@ -15,7 +15,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["GasTerms", "configured_cap_gwei", "current_terms", "max_rollup_fee", "paid_fee", "usual_price"]
 
 _CAP_VARIABLE = "EDGORA_CHAIN_MOST_FEE_GWEI"
 _MIN_TIP_WEI = 10**6

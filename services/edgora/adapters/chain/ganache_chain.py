@@ -9,8 +9,6 @@ from edgora.adapters.child_group import ChildGroup
 from edgora.wire.chain.development import GANACHE_CHAIN_ID
 from edgora.wire.errors import Unavailable
 
-__all__ = ["ensure_ganache", "start_ganache"]
-
 _PACKAGE = "ganache@7.9.2"
 _FIX = f"install Node.js, and run `npm install --no-save {_PACKAGE}`"
 

@@ -14,7 +14,6 @@ from edgora.wire.errors import RuleRefused
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["search_gas"]
 
 _TRANSFER_GAS = 21_000
 

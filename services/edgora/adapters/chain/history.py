@@ -16,7 +16,6 @@ from edgora.wire.errors import Refused
 if TYPE_CHECKING:
     from edgora.adapters.chain.provider import Provider
 
-__all__ = ["NOT_KEPT", "creation", "creation_block", "mined_with_nonce", "oldest_block"]
 
 _MAX_SCANNED_BLOCKS = 64
 """How many whole blocks are read in search of a transaction, where past states cannot be."""

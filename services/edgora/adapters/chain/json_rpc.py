@@ -18,18 +18,6 @@ from edgora.adapters.chain.contract_abi import interface
 from edgora.ports.chain import HistoryExpired
 from edgora.wire.errors import EdgoraError, Refused, TooLarge, Unavailable, Unknown
 
-__all__ = [
-    "DEFAULT_TRIES",
-    "NodeBehind",
-    "NonceLost",
-    "NonceTaken",
-    "RateLimited",
-    "Unclassified",
-    "Underpriced",
-    "is_already_known",
-    "rpc_exception",
-]
-
 DEFAULT_TRIES = 6
 """How often a call is made while the node is rate-limited or behind."""
 _SEND = "eth_sendRawTransaction"

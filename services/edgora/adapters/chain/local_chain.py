@@ -17,8 +17,6 @@ from edgora.foundation.systems import user_cache
 from edgora.outbound.clients import http_client
 from edgora.wire.errors import Unavailable
 
-__all__ = ["LocalChain", "fetch_package", "package_roots", "start_chain"]
-
 _START_ATTEMPTS = 3
 _INSTALL_S = 300
 """Enough for anvil's 43 MB on a slow line."""

@@ -30,8 +30,6 @@ from edgora.wire.chain.coins import format_ether
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict, Refused, RuleRefused, Unavailable, Unknown
 
-__all__ = ["Bill", "MinedPayment", "Payer"]
-
 _PAYMENT_EVENTS = frozenset(("EarningsWithdrawn", "Exited", "OfferRefunded", "StakeReturned"))
 """The contract's events whose last two arguments are a recipient and the wei paid to it."""
 _NOBODY = SigningKey(b"\1" * 32)

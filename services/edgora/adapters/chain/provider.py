@@ -33,7 +33,6 @@ from edgora.wire.urls import redact
 if TYPE_CHECKING:
     from web3.types import RPCEndpoint, RPCResponse
 
-__all__ = ["Failover", "Provider"]
 
 _log = logging.getLogger(__name__)
 T = TypeVar("T")

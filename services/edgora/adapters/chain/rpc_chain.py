@@ -31,8 +31,6 @@ from edgora.wire.rest.explorer import ContractCall
 from edgora.wire.units import ZERO_ADDRESS
 from edgora.wire.urls import split_urls
 
-__all__ = ["MAX_GAS_PRICE_GWEI", "RpcChain"]
-
 MAX_GAS_PRICE_GWEI = 200
 """The default cap on the gas price, in gwei, where no person sees the cost first."""
 _NO_FINALITY = re.compile(

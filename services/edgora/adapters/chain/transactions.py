@@ -5,8 +5,6 @@ from typing import Any
 
 from edgora.crypto.sign import SigningKey
 
-__all__ = ["FEE_FIELDS", "TxFields", "decode_transaction", "max_gas_price", "signed_transaction"]
-
 TxFields = dict[str, Any]
 """An unsigned transaction, under the field names of JSON-RPC: chainId, nonce, to, value, data, gas and its fees."""
 FEE_FIELDS = ("maxFeePerGas", "maxPriorityFeePerGas", "gasPrice")

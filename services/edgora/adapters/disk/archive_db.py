@@ -16,8 +16,6 @@ from edgora.ports.archive_store import ArchiveRecord, RecordKind
 from edgora.ports.store import HISTORY_BYTES, history_shares
 from edgora.wire.errors import Broken
 
-__all__ = ["ArchiveDb"]
-
 _FILTER_LABELS = ("ue", "kernel", "state", "executor", "source", "server")
 """The labels that a query can filter by, most selective first. `server` matches a task's source or executor."""
 _SCHEMA = """

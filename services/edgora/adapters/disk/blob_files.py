@@ -18,8 +18,6 @@ from edgora.adapters.disk.sqlite_files import open_database
 from edgora.foundation.fsync import write_atomically
 from edgora.ports.blobs import StorageArea, Stored
 
-__all__ = ["DEFAULT_QUOTA", "BlobFiles"]
-
 GIB = 1024**3
 DEFAULT_QUOTA: Mapping[StorageArea, int] = {
     StorageArea.MODULES: GIB,

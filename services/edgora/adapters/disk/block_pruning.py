@@ -16,8 +16,6 @@ from edgora.ports.store import EVENTS_PER_BLOCK, StoredBlock, only_renews_advert
 from edgora.wire.encoding.codec import decode
 from edgora.wire.ledger.blocks import Header, Kind, Receipt
 
-__all__ = ["BlockPruning"]
-
 PROOF_BLOCKS = 64
 """The proof of a receipt reads blocks on both sides of its own, but none further away: execution never lags that far."""
 MAX_PRUNED = 512

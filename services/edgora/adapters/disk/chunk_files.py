@@ -21,8 +21,6 @@ from edgora.ports.files import FoundFile
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.files import MAX_MANIFEST_BYTES, Manifest
 
-__all__ = ["ChunkFiles"]
-
 _HEADER = Struct(">?20s32s")
 _FLUSH_EVERY = 16
 """Chunks between two flushes. Flushing a gigabyte at once would hold up the ledger's log, on the same disk, for seconds."""

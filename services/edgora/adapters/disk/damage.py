@@ -14,8 +14,6 @@ from typing import Any
 from edgora.adapters.disk.sqlite_files import open_unchecked
 from edgora.wire.errors import Broken
 
-__all__ = ["DamageGuard", "is_damage", "is_passing", "readable_rows", "rebuild_if_damaged"]
-
 _log = logging.getLogger(__name__)
 _CHECKED_BYTES = 64 * 2**20
 """A file up to this size is checked whole at each start. Reading a larger one would delay every start."""

@@ -5,8 +5,6 @@ from pathlib import Path
 
 from edgora.foundation.fsync import UNSUPPORTED, full_fsync_command, sync_directory, write_atomically
 
-__all__ = ["describe_durability", "preallocate", "write_file"]
-
 
 def write_file(path: Path, content: bytes) -> None:
     """Atomically create or replace a file with mode 0600. The file is durable when this returns."""

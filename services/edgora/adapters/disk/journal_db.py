@@ -9,8 +9,6 @@ from pathlib import Path
 from edgora.adapters.disk.damage import DamageGuard, rebuild_if_damaged
 from edgora.adapters.disk.sqlite_files import open_database
 
-__all__ = ["JournalDb"]
-
 
 class JournalDb:
     """Implements `ports.journal.Journal`. If `path` is None, the journal is kept in memory."""

@@ -14,8 +14,6 @@ from edgora.wire.encoding.codec import B32, U64, decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import EpochRecord, Member, Members
 
-__all__ = ["KnownValidators"]
-
 _log = logging.getLogger(__name__)
 
 

@@ -8,8 +8,6 @@ from typing import Literal
 
 from edgora.wire.errors import Broken
 
-__all__ = ["frozen_database", "open_database", "open_unchecked", "used_bytes"]
-
 
 def open_database(path: Path | None, synchronous: Literal["NORMAL", "FULL"]) -> sqlite3.Connection:
     """Open or create a database with a write-ahead log, in autocommit mode, for any thread. None is one in memory.

@@ -43,8 +43,6 @@ from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, SignedTx
 
-__all__ = ["SqliteReader", "SqliteStore"]
-
 _SCHEMA_VERSION = 1
 _writes_decoder = msgspec.msgpack.Decoder(dict[bytes, bytes | None])
 _NOT_EXECUTED_SQL = ", ".join(str(int(code)) for code in sorted(NOT_EXECUTED))

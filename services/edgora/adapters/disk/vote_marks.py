@@ -9,8 +9,6 @@ from edgora.adapters.disk.durable import write_file
 from edgora.adapters.disk.wal_files import is_log_complete, mark_log_complete
 from edgora.foundation.fsync import sync_directory
 
-__all__ = ["OBSERVER", "VoteMarks"]
-
 OBSERVER = "observer"
 """While a home has this file, its node does not vote. The file says why."""
 _VOTED = "voted"

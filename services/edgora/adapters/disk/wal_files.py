@@ -20,8 +20,6 @@ from edgora.ports.store import Unrepairable
 from edgora.wire.errors import Broken, Conflict
 from edgora.wire.ledger.pbft import WalRecord
 
-__all__ = ["DataDirectory", "WalFiles"]
-
 _SUFFIX = ".wal"
 _LOG_COMPLETE_FILE = "begun"
 """A marker file. It distinguishes a log that is still empty from a log that was lost, and may name an epoch."""

@@ -25,8 +25,6 @@ from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.wire.errors import Unavailable
 
-__all__ = ["DockerFaults"]
-
 T = TypeVar("T")
 
 _NODE_SERVICE = re.compile(r"node([0-9]{1,2})")

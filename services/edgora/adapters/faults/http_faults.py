@@ -14,8 +14,6 @@ from edgora.wire.problems import error_from_problem
 from edgora.wire.rest import Problem
 from edgora.wire.urls import shown_url
 
-__all__ = ["HttpFaults"]
-
 T = TypeVar("T")
 
 _TIMEOUT_S = 30.0

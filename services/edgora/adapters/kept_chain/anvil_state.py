@@ -7,8 +7,6 @@ from typing import Any
 
 from edgora.foundation.fsync import UNSUPPORTED, sync_directory, write_atomically
 
-__all__ = ["prepare_state", "write_state"]
-
 _NEWEST_BLOCKS = 80
 """These stay even if they are empty: anvil calls the 64th final."""
 

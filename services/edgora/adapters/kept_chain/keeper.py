@@ -27,8 +27,6 @@ from typing import Any
 from edgora.adapters.child_group import default_group
 from edgora.adapters.kept_chain.anvil_state import prepare_state, write_state
 
-__all__ = ["main"]
-
 _POLL_S = 0.25
 _POLLS_PER_ROOT = 4
 """Calls such as `anvil_setBalance` make no block. The state's root shows them, but anvil computes it anew each time."""

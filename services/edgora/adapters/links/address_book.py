@@ -20,8 +20,6 @@ from edgora.wire.encoding.codec import B20, U64, decode, encode
 from edgora.wire.encoding.eip712 import Typed
 from edgora.wire.errors import Refused, WireError
 
-__all__ = ["MAX_ADDRESS", "MAX_BOOK_BYTES", "SWAP", "AddressBook"]
-
 _log = logging.getLogger(__name__)
 SWAP = 255
 """The traffic class in the HELLO of a connection that only swaps address books."""

@@ -8,8 +8,6 @@ from edgora.ports.transport import LinkView, Receiver, Transport
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["DelayedLinks"]
-
 
 class DelayedLinks:
     """A `Transport` around another one."""

@@ -18,8 +18,6 @@ from edgora.wire.encoding.codec import B32, U16, decode, encode
 from edgora.wire.ledger.members import Member
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["Allowance", "introduce", "read_introduction"]
-
 _MAX_DOCUMENTS = 8
 _MAX_INTRODUCTION_BYTES = 16 * 1024
 

@@ -17,8 +17,6 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["Handshake", "HandshakeError", "Identity", "Stream", "read_first_frame", "read_hello", "refuse"]
-
 _VERSION = 1
 _STATEMENT_VALIDITY_MS = 3_600_000
 _MAX_HELLO_OCTETS = 4_096

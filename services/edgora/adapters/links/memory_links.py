@@ -14,8 +14,6 @@ from edgora.adapters.links.handshake import Stream
 from edgora.adapters.links.transport import Identity, LinkLimits, Links
 from edgora.ports.clock import Clock
 
-__all__ = ["MemoryNetwork"]
-
 _MAX_UNREAD_OCTETS = 256 * 1024
 """The writer blocks while more than this many bytes are unread, as with a socket buffer."""
 

@@ -8,8 +8,6 @@ from edgora.adapters.links.frames import EgressQueue
 from edgora.adapters.links.handshake import Stream
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["MAX_REQUESTS", "Connection", "Peer"]
-
 MAX_REQUESTS = 16
 """How many requests of one peer a member answers at a time."""
 

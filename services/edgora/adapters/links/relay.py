@@ -11,8 +11,6 @@ import socket
 from edgora.adapters.background import BackgroundTasks
 from edgora.adapters.net.loopback import free_port
 
-__all__ = ["Direction", "LinkRelay"]
-
 _CHUNK_OCTETS = 64 * 1024
 _BUFFERED_CHUNKS = 64
 """The number of chunks that are buffered for each direction of a connection."""

@@ -22,8 +22,6 @@ from edgora.crypto.links import LinkKey, anchor_pem, certified_key
 from edgora.ports.clock import Clock
 from edgora.wire.consortium.genesis import LinkEndpoint
 
-__all__ = ["TlsCarrier", "link_context", "tls_links"]
-
 _WRITE_BUFFER_OCTETS = 256 * 1024
 _HANDSHAKE_TIMEOUT_S = 5.0
 _SHUTDOWN_TIMEOUT_S = 1.0

@@ -12,8 +12,6 @@ from edgora.adapters.net.web_server import App, Message, Receive, Send
 from edgora.web.own_hosts import OwnHosts
 from edgora.wire.errors import Forbidden, Refused
 
-__all__ = ["Access", "GuardMiddleware", "NoToken"]
-
 _PUBLIC_PATHS = re.compile(r"/|/healthz|/openapi\.json|/docs(/[\w.-]+)?")
 """What costs nothing and tells nothing about the owner. A browser cannot send a token for a page."""
 _FORWARDING_HEADERS = ("forwarded", "x-forwarded-for", "x-real-ip")

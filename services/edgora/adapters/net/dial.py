@@ -6,8 +6,6 @@ from urllib.parse import urlsplit
 
 from edgora.wire.urls import HIDDEN, shown_url
 
-__all__ = ["connect", "url_origin"]
-
 _TIMEOUT_S = 4.0
 """The connect timeout. It is long enough to survive the loss of the first two packets."""
 

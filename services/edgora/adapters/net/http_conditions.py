@@ -17,8 +17,6 @@ from weakref import WeakValueDictionary
 from edgora.wire.errors import Refused
 from edgora.wire.problems import problem_from_error
 
-__all__ = ["ConditionsMiddleware", "PreconditionFailed", "failed_condition"]
-
 _Message = MutableMapping[str, Any]
 _Receive = Callable[[], Awaitable[_Message]]
 _Send = Callable[[_Message], Awaitable[None]]

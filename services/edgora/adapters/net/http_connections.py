@@ -21,8 +21,6 @@ from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
 from edgora.wire.market.channels import MAX_MESSAGE_BYTES
 
-__all__ = ["IDLE_SECONDS", "WEBSOCKETS", "HttpConnection", "client_key"]
-
 HEAD_SECONDS = 15.0
 """The timeout for a request's headers, counted from the connection's opening or the request's first byte."""
 MAX_HEADER_OCTETS = 64 * 1024

@@ -13,8 +13,6 @@ from edgora.outbound.clients import async_http_client, failure_name
 from edgora.outbound.websocket import Socket
 from edgora.wire.errors import Unavailable
 
-__all__ = ["HttpRelay", "UpstreamResponse"]
-
 _REQUEST_HEADERS = ("content-type", "content-length", "idempotency-key", "last-event-id", "if-none-match", "x-real-ip")
 """The request headers that are forwarded. Others apply to one connection only, or would reveal too much."""
 _RESPONSE_HEADERS = ("content-type", "content-length", "cache-control", "etag", "retry-after")

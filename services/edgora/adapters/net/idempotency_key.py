@@ -5,8 +5,6 @@ from collections.abc import Sequence
 
 from edgora.wire.errors import Refused
 
-__all__ = ["KEY_HEADER", "REPLAYED_HEADER", "KeyReused", "read_key", "unquoted"]
-
 KEY_HEADER = "Idempotency-Key"
 REPLAYED_HEADER = "Idempotent-Replayed"
 _MAX_KEY = 255

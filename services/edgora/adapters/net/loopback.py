@@ -10,8 +10,6 @@ from contextlib import suppress
 
 import psutil
 
-__all__ = ["describe_listener", "free_port", "is_port_free"]
-
 _LOW = 20_000
 _HIGH = 32_767
 """Ports are drawn from _LOW to _HIGH. The range ends below the ephemeral ports, which outgoing connections take."""

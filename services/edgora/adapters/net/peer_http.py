@@ -17,8 +17,6 @@ from edgora.ports.files import NotThere
 from edgora.wire.errors import Conflict, Unavailable
 from edgora.wire.problems import proxy_refusal
 
-__all__ = ["PeerHttp"]
-
 _CONNECT_S = 4.0
 _BUSY_TRIES = 4
 _BUSY_PAUSE_S = 0.5

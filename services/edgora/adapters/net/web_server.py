@@ -20,8 +20,6 @@ from edgora.adapters.net.http_connections import IDLE_SECONDS, WEBSOCKETS, HttpC
 from edgora.foundation.systems import allow_many_files
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["App", "Message", "Receive", "Send", "Uvicorn", "WebServer", "bind_socket", "run_web_server"]
-
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]

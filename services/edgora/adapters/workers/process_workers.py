@@ -13,8 +13,6 @@ from typing import Any, TypeVar
 from edgora.foundation.gc_at_start import collect_seldom
 from edgora.ports.workers import MAX_ATTEMPTS, PieceLost
 
-__all__ = ["ProcessWorkers"]
-
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 

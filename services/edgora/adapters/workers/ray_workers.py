@@ -32,8 +32,6 @@ from ray import exceptions
 from edgora.ports.workers import MAX_ATTEMPTS, PieceLost, Workers
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["ray_workers"]
-
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 

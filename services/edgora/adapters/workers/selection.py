@@ -9,8 +9,6 @@ from edgora.foundation import extras
 from edgora.ports.workers import IN_PROCESS, Workers
 from edgora.wire.errors import Refused
 
-__all__ = ["open_workers"]
-
 
 @contextmanager
 def open_workers(on: str) -> Iterator[Workers]:

@@ -9,8 +9,6 @@ from edgora import kernels
 from edgora.compute.runtimes.classic.engine import assemble
 from edgora.wire.tasks.module import inspect
 
-__all__ = ["binary", "check", "source", "with_includes", "write"]
-
 _INCLUDE: Final = re.compile(r"^\s*;; include (\S+)\n", re.MULTILINE)
 _FOLDER: Final = kernels.FOLDER
 

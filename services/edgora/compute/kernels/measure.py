@@ -11,8 +11,6 @@ from edgora.kernels import Value, load
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["table"]
-
 _NFT_ARGUMENTS: Final[dict[str, Value]] = {
     "root": bytes(32),
     "token": bytes(32),

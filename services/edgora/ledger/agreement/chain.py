@@ -21,18 +21,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, Vote, tx_hash, tx_leaves
 from edgora.wire.ledger.restarts import is_restart
 
-__all__ = [
-    "advance_commits",
-    "ancestry",
-    "certified_links",
-    "learn_certificate",
-    "learn_valid_certificate",
-    "log_body",
-    "lowest_missing_block",
-    "store_block",
-    "verify_body",
-]
-
 _MAX_UNCOMMITTED_BUFFERS = 16
 """The limit on uncommitted blocks in memory, as a multiple of `Params.buffer`."""
 

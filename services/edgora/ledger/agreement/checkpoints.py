@@ -21,17 +21,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import CheckpointBody, Phase
 from edgora.wire.ledger.restarts import is_restart
 
-__all__ = [
-    "compact",
-    "count_vote",
-    "drop_old_blocks",
-    "make_stable",
-    "on_checkpoint",
-    "take",
-    "vote_for",
-    "vote_for_missed",
-]
-
 _MAX_VOTES_PER_SIGNER = 4
 """How many votes for checkpoints that are not yet stable are kept per signer. The highest ones are kept."""
 

@@ -15,8 +15,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.restarts import is_restart
 
-__all__ = ["advance_epoch", "forget_handovers", "is_news", "store_handover"]
-
 
 def advance_epoch(replica: ReplicaState) -> bool:
     """Enter the epoch that execution has reached. Return False if we are in that epoch already."""

@@ -20,20 +20,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Certificate, Phase, Vote
 from edgora.wire.ledger.pbft import find_offender
 
-__all__ = [
-    "find_double_votes",
-    "halt_on_fork",
-    "keep_primary_vote",
-    "on_primary_vote",
-    "proven",
-    "receive",
-    "report_double_checkpoint",
-    "report_double_vote",
-    "report_forgotten_tip",
-    "resend_primary_vote",
-    "send_primary_vote",
-]
-
 _MAX_EVIDENCE = 64
 """The most pieces of evidence that are stored. Only the first one per epoch, validator and offence is stored."""
 _KEPT_PRIMARY_VOTES = 1_024

@@ -11,8 +11,6 @@ from edgora.ledger.model.state import GUEST_OFFSET, ReplicaState
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import SignedTx, tx_hash
 
-__all__ = ["flush", "on_client_tx", "on_gossip", "on_gossip_verified", "resend_waiting"]
-
 _BROADCAST_GAP_MS = 5
 """The minimum time between two broadcasts. Transactions that arrive sooner are batched into the next one."""
 _MAX_MESSAGE_OCTETS = 2**20

@@ -26,17 +26,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Phase, Vote
 
-__all__ = [
-    "advance_accept",
-    "advance_votes",
-    "ends_epoch",
-    "on_pre_prepare",
-    "on_verified",
-    "on_vote",
-    "skip_committed",
-    "too_far_ahead",
-]
-
 _BLOCK_OVERHEAD = 1_024
 """The bytes allowed for a block in addition to its transactions."""
 

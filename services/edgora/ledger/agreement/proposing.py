@@ -26,8 +26,6 @@ from edgora.wire.encoding.hashing import merkle_root
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Header, Kind, Phase, SignedTx, Vote, tx_leaves
 
-__all__ = ["LAZY_SEAL_MS", "advance_propose", "build_pre_prepare", "is_seal_awaited", "seal_due"]
-
 _LATENCY_FACTOR = 4
 """The gap between two blocks, as a multiple of the last commit latency. Under heavy load it is twice that."""
 _MAX_GAP_FACTOR = 4

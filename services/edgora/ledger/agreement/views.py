@@ -30,9 +30,6 @@ from edgora.ledger.model.state import Base, ReplicaState
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Certificate, Header, Phase, chain_end_hash
 
-__all__ = ["advance_views", "base_of", "enter", "leave", "on_new_view", "on_view_change"]
-
-
 # ---- leaving ---------------------------------------------------------------------------------------------------------
 
 

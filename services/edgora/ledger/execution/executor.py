@@ -29,8 +29,6 @@ from edgora.wire.ledger.restarts import is_restart
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version, rules_of
 
-__all__ = ["BlockResult", "Executor", "Lane"]
-
 LANE_PREFIX = LEDGER_KEY_PREFIX + b"lane/"
 """Followed by the sender and the lane number (4 bytes). The value is the lane's next sequence number."""
 RESULT_PREFIX = LEDGER_KEY_PREFIX + b"result/"

@@ -28,8 +28,6 @@ from edgora.wire.ledger.restarts import first_view_at
 from edgora.wire.units import ZERO_ADDRESS
 from edgora.wire.versions import rules_of
 
-__all__ = ["ValidatorSets"]
-
 _TERM_PREFIX = LEDGER_KEY_PREFIX + b"epoch/"
 _UPCOMING_KEY = LEDGER_KEY_PREFIX + b"upcoming"
 _APPROVAL_PREFIX = LEDGER_KEY_PREFIX + b"member-approval/"

@@ -18,8 +18,6 @@ from edgora.wire.ledger.restarts import is_restart
 from edgora.wire.units import Digest
 from edgora.wire.versions import check_version
 
-__all__ = ["MirrorExecutor"]
-
 
 class MirrorExecutor(Executor):
     """An executor that can also adopt the results of a block (`adopt_block`) instead of executing it."""

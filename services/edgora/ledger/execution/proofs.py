@@ -13,8 +13,6 @@ from edgora.wire.encoding.hashing import merkle_path
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Receipt, ReceiptProof, TxProof, tx_leaves
 from edgora.wire.ledger.state_proof import StateProof, StateProofs, bucket_of
 
-__all__ = ["prove_receipt", "prove_tx", "prove_value", "prove_values"]
-
 
 def prove_tx(
     block: Block, hashes: Sequence[bytes], index: int, headers: Sequence[Header], certificate: Certificate

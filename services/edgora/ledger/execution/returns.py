@@ -5,8 +5,6 @@ import msgspec
 from edgora.wire.encoding.codec import U64, decode, encode
 from edgora.wire.ledger.application import LEDGER_KEY_PREFIX
 
-__all__ = ["ReturnRecord", "Returns"]
-
 _PREFIX = LEDGER_KEY_PREFIX + b"return/"
 _GAP_MS = 86_400_000
 """Each epoch costs gas, so in the long run a validator may cause only one in this time."""

@@ -14,8 +14,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.state_proof import DEPTH, bucket_hash, bucket_of
 from edgora.wire.units import Digest
 
-__all__ = ["FrozenState", "StateTree", "root_of_buckets"]
-
 _INNER_NODE = b"\x01"
 """The first byte of what an inner node hashes, as in `wire.encoding.hashing`."""
 

@@ -14,8 +14,6 @@ from edgora.wire.ledger.application import LEDGER_KEY_PREFIX, Outcome
 from edgora.wire.ledger.blocks import LedgerCode, Upgrade, quorum
 from edgora.wire.versions import VERSIONS, rules_of
 
-__all__ = ["LEAD_BLOCKS", "Upgrades"]
-
 LEAD_BLOCKS = 16
 """The number of blocks between the decision on an upgrade and its effect.
 

@@ -6,8 +6,6 @@ from dataclasses import dataclass, field
 
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Vote
 
-__all__ = ["ChainState", "KnownBlock"]
-
 
 @dataclass(slots=True, eq=False)
 class KnownBlock:

@@ -18,8 +18,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import SignedTx, Tx
 from edgora.wire.versions import rules_of
 
-__all__ = ["Admission", "Entry", "Pool", "Selection", "find_defect"]
-
 
 class Admission(StrEnum):
     """Whether the pool took a transaction, or why it refused or dropped it."""

@@ -16,8 +16,6 @@ from edgora.wire.ledger.blocks import Certificate, CheckpointBody, Phase, Vote, 
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.restarts import first_view_at, is_restart, split_checkpoint_epoch
 
-__all__ = ["CertificateCheck", "ReceivedVote", "VoteBook", "VoteSlot", "certify", "certify_checkpoint"]
-
 _CACHE_SIZE = 1_024
 """How many valid certificates are cached. The same certificate arrives in proposals, view changes and responses."""
 

@@ -8,8 +8,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import CheckpointBody, Header, Phase, Vote
 from edgora.wire.ledger.restarts import Ticket, is_restart, split_checkpoint_epoch
 
-__all__ = ["Attempt", "HighestItems", "Place", "Rank", "ReturnRequest", "Search", "place_of", "statement_of"]
-
 Rank = tuple[int, int, int]
 """(epoch, view, height). Over a replica's life, the ranks of each kind of item that it signs grow."""
 Statement = Vote | pbft.ViewChangeBody | CheckpointBody

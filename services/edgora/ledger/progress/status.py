@@ -10,8 +10,6 @@ from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.reasons import CONSENSUS_WAITS
 from edgora.wire.troubles import Trouble
 
-__all__ = ["PeerStatus", "ReplicaStatus", "VoteStatus", "WaitReason"]
-
 
 class WaitReason(msgspec.Struct, frozen=True):
     """Why consensus waits: a code of `wire.reasons.CONSENSUS_WAITS`, and the numbers in its sentence."""

@@ -26,8 +26,6 @@ from edgora.ledger.effects import ALL, VotingStatus
 from edgora.ledger.model.state import PeerState, ReplicaState
 from edgora.ledger.recovery import sync
 
-__all__ = ["has_pending_work", "heartbeat_interval", "on_clock_jump", "on_heartbeat", "on_timer", "update"]
-
 _MISSED_HEARTBEATS = 4
 """A backup suspects the primary after this many missed heartbeats, but not before T has passed.
 

@@ -13,8 +13,6 @@ from edgora.ledger.recovery import restart, returning, sync
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Phase
 
-__all__ = ["reason", "status"]
-
 _NON_VOTING_REASONS = {
     VotingStatus.OBSERVES: "observing",
     VotingStatus.UNKNOWN: "first_start",

@@ -20,8 +20,6 @@ from edgora.wire.errors import Broken
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Phase
 
-__all__ = ["boot"]
-
 
 class _LogReplay:
     """A replay of the log records of the current epoch.

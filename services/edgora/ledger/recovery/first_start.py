@@ -17,8 +17,6 @@ from edgora.ledger.effects import ClientTx, VotingStatus
 from edgora.ledger.model.state import ReplicaState
 from edgora.ledger.recovery import signs, sync, voting
 
-__all__ = ["advance_first_start", "on_client_tx"]
-
 
 def on_client_tx(replica: ReplicaState, event: ClientTx) -> None:
     """Handle a transaction from our API. Hold back those from our own key until the voting status is decided."""

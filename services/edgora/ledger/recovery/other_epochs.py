@@ -13,8 +13,6 @@ from edgora.ledger.recovery import sync, transfer
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.members import Handover
 
-__all__ = ["on_message", "on_put_handovers"]
-
 
 def on_message(replica: ReplicaState, peer: int, message: pbft.Message) -> None:
     """Handle a message from another epoch, or from a node that is not a current validator. Votes are ignored."""

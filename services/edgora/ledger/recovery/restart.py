@@ -18,8 +18,6 @@ from edgora.wire.ledger.blocks import Block, Header, Phase, Vote
 from edgora.wire.ledger.restarts import Ticket, first_view_at, is_restart
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["advance_restart", "on_commit", "on_ticket", "outlook", "resend_commit", "used_tickets"]
-
 _NEW_TICKET = "make a new ticket here, and give it to all"
 
 

@@ -14,8 +14,6 @@ from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 from edgora.wire.ledger.members import Return
 from edgora.wire.versions import rules_of
 
-__all__ = ["advance_return", "outlook"]
-
 _LANE = 99
 """A lane that no other part of a node uses."""
 _MAX_PAUSE_MS = 60_000

@@ -17,8 +17,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Certificate, quorum
 from edgora.wire.ledger.restarts import split_checkpoint_epoch
 
-__all__ = ["advance_search", "begin_search", "is_clear", "on_contract", "on_signed", "on_status"]
-
 _GRACE_MS = 1_500
 """How long we wait for the other peers once enough for a quorum are heard. A peer dials again within a second."""
 _CONTRACT_WAIT_MS = 1_000

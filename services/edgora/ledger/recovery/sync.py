@@ -17,19 +17,6 @@ from edgora.ledger.recovery import transfer
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Phase, chain_end_hash
 
-__all__ = [
-    "advance_sync",
-    "on_get_blocks",
-    "on_get_body",
-    "on_put_blocks",
-    "on_put_body",
-    "on_put_certificate",
-    "on_status",
-    "own_status",
-    "resend_missing",
-    "target_height",
-]
-
 _FETCH_DELAY_MS = 100
 """How long to wait for votes in transit before fetching blocks. Also the minimum gap between two body requests."""
 

@@ -22,8 +22,6 @@ from edgora.wire.ledger.blocks import Phase, chain_end_hash
 from edgora.wire.ledger.restarts import split_checkpoint_epoch
 from edgora.wire.ledger.state_proof import bucket_hash
 
-__all__ = ["build_snapshot_offer", "next_bucket", "on_get_chunk", "on_put_chunk", "on_snapshot_offer"]
-
 _EMPTY_BUCKET = bucket_hash(())
 
 

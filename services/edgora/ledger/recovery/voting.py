@@ -5,8 +5,6 @@ from edgora.ledger.effects import ALL, VotingStatus
 from edgora.ledger.model.state import ReplicaState
 from edgora.ledger.recovery import sync
 
-__all__ = ["begin", "resume"]
-
 
 def begin(replica: ReplicaState, first_epoch: int) -> None:
     """Vote from this epoch on, in which our key has signed nothing, and have the driver record that."""

@@ -2,8 +2,6 @@
 
 import google_crc32c
 
-__all__ = ["crc32c"]
-
 
 def crc32c(data: bytes) -> int:
     """CRC-32C (Castagnoli)."""

@@ -13,8 +13,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.blocks import Header
 
-__all__ = ["decode_snapshot", "encode_snapshot"]
-
 _MAGIC = b"EDGORAS1"
 _CHECKSUM_OCTETS = 32
 

@@ -24,8 +24,6 @@ from edgora.ledger.storage.crc32c import crc32c
 from edgora.wire.errors import Broken, WireError
 from edgora.wire.ledger import pbft
 
-__all__ = ["HEADER_OCTETS", "SEGMENT_OCTETS", "LogCursor", "Scan", "Write", "frame", "scan"]
-
 SEGMENT_OCTETS = 64 * 2**20
 HEADER_OCTETS = 16  # of a segment: magic and first index
 _MAGIC = b"EDGORAW1"

@@ -10,8 +10,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
 from edgora.wire.market import events
 
-__all__ = ["awaited_auditors", "awaiting", "pass_over"]
-
 
 def awaited_auditors(execution: Execution, task: Task) -> set[int]:
     if not (execution.rules.checkers and task.audit is not None and task.audit.number == 1 and is_verified(task)):

@@ -6,8 +6,6 @@ from edgora.market.model.rules import require
 from edgora.wire.market import events
 from edgora.wire.market.transactions import Admit, Code
 
-__all__ = ["vote"]
-
 
 def vote(execution: Execution, validator: int, given: Admit, *, dry: bool) -> None:
     """Execute ADMIT. A quorum of votes changes a server's admission; a vote for what holds withdraws an earlier one."""

@@ -19,20 +19,6 @@ from edgora.wire.market import events, times
 from edgora.wire.market.terms import TOKEN_CAPACITY
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, Advert, ResultCode
 
-__all__ = [
-    "budget_ms_at",
-    "draw_auditors",
-    "eligible_auditors",
-    "fetch_ms_at",
-    "hash_to_int",
-    "holders_in_order",
-    "is_beyond_fines",
-    "let_stand",
-    "may_have_a_friend",
-    "may_stand",
-    "witness_of",
-]
-
 _OFFLINE_GRACE_MS = 60_000
 """The minimum duration of a second draw, and the duration of a draw without auditors. `audit_max_ms` caps it."""
 

@@ -22,8 +22,6 @@ from edgora.wire.market.transactions import (
     TaskState,
 )
 
-__all__ = ["delete_old_reports", "is_abandoned", "refute", "report_silence"]
-
 _REFUTABLE_MS = 600_000
 """How long after a pack's deadline its answers can be refuted."""
 _UPHELD = frozenset((TaskState.FINAL, TaskState.CERTIFIED, TaskState.SETTLED))

@@ -19,8 +19,6 @@ from edgora.market.tasks.late_checkers import note_wait
 from edgora.wire.market import events
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["await_checkers", "file_confirmation"]
-
 _PATIENCE_MS = 1_000
 """Checkers have this long after the result, and half of the run's time."""
 

@@ -8,8 +8,6 @@ seed, the last number, so nobody else can compute these preimages.
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import Digest
 
-__all__ = ["LENGTH", "AuditChain"]
-
 LENGTH = 2**16
 """The number of draws after which a server needs a new hash chain."""
 

@@ -9,8 +9,6 @@ from edgora.market.tasks import lifecycle, standing
 from edgora.wire.market import events
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["release_work"]
-
 
 def release_work(execution: Execution, server: Server) -> None:
     """Release a server, whose new terms are in the state, from the runs and audits that it can no longer do.

@@ -27,8 +27,6 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import PAID_CODES, Reason, ResultCode, TaskState
 from edgora.wire.tasks.environments import backed_fuel
 
-__all__ = ["evaluate"]
-
 
 def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_time: bool = False) -> None:
     audit, result, executor = task.audit, task.result, task.executor

@@ -22,19 +22,6 @@ from edgora.wire.market import events, times
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode, needs_confirming
 from edgora.wire.tasks.environments import FUEL_PER_MS
 
-__all__ = [
-    "Judgement",
-    "is_audited_at_once",
-    "is_claim",
-    "is_verified",
-    "judge",
-    "may_stop",
-    "overran",
-    "with_filing",
-    "with_native_time",
-    "with_timing",
-]
-
 _BACKING_FACTOR = Fraction(3, 2)
 """An auditor backs a claim of up to this many times its own figure."""
 _REFUTING_FACTOR = 4

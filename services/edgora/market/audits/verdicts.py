@@ -20,18 +20,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
 from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState, audit_digest
 
-__all__ = [
-    "agrees_with_executor",
-    "close_auditors",
-    "end_at_restart",
-    "end_without_verdict",
-    "evaluate_filings",
-    "file_audit",
-    "fine_executor",
-    "fine_server",
-    "run_out_of_time",
-]
-
 
 def agrees_with_executor(execution: Execution, task: Task, digest: bytes, run_key: bytes) -> bool:
     """Whether another server's digest and run key are the executor's. Only running the task yields that key."""

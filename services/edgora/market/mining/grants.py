@@ -25,19 +25,6 @@ from edgora.wire.encoding.codec import from_u128, to_u128
 from edgora.wire.market.transactions import Code
 from edgora.wire.market.work import Grant, GrantsPayload, GrantsProposed, ServerReputation, WorkParams
 
-__all__ = [
-    "BUILT_IN_POLICY",
-    "ChosenGrants",
-    "built_in_grants",
-    "check_proposal",
-    "choose",
-    "eligible_miners",
-    "power_budget",
-    "power_limit",
-    "propose",
-    "score",
-]
-
 BUILT_IN_POLICY = "proportional"
 
 

@@ -16,8 +16,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.work_records import LatencySample, Miner
 from edgora.wire.market.work import PPM, TrustChanged, WorkParams
 
-__all__ = ["MAX_SAMPLES", "MAX_WEIGHT_MS", "PRIOR_MS", "add_latency", "miner_of", "record_latency", "reputation_ppm"]
-
 PRIOR_MS = 1_000
 """The prior c in the formula. It gives a server without history a reputation of 1."""
 MAX_WEIGHT_MS = 10_000

@@ -20,8 +20,6 @@ from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market.transactions import Code, VoucherPart
 from edgora.wire.market.work import RewardPaid
 
-__all__ = ["Reward", "add_reward", "book_payment", "is_reward", "next_reward", "pool_section", "set_pool_voucher"]
-
 _GWEI_PER_FUEL_PRICE = 10**6
 """The price, in gwei per Mfuel, at which one unit of fuel costs one gwei. A line's fuel field then holds gwei."""
 

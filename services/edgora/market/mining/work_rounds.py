@@ -25,17 +25,6 @@ from edgora.wire.encoding.codec import to_u96, to_u128
 from edgora.wire.market.transactions import Code
 from edgora.wire.market.work import BatchPublisher, WorkOrphaned, WorkParams, WorkPayload, WorkRoundOpened, WorkWon
 
-__all__ = [
-    "RETARGET_ROUNDS",
-    "adjusted_base_target",
-    "earliest_proof_ms",
-    "file_proof",
-    "initial_base_target",
-    "next_publisher",
-    "on_batch_frozen",
-    "target",
-]
-
 RETARGET_ROUNDS = 64
 """The number of rounds between two adjustments of the base target."""
 _MAX_TARGET = 2**256 - 1

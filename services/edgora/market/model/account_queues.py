@@ -6,8 +6,6 @@ from operator import itemgetter
 
 from edgora.market.model.records import Task, Turn
 
-__all__ = ["AccountQueues"]
-
 
 class AccountQueues:
     """Each account's OPEN tasks, and the line of those accounts. `last_turn` reads the state's table of turns."""

@@ -31,8 +31,6 @@ from edgora.wire.tasks.runtimes import CLASSIC, ENVIRONMENT, UNKNOWN, RuntimeKin
 from edgora.wire.units import Address
 from edgora.wire.versions import RuleSet, rules_of
 
-__all__ = ["BAN_MS", "FORGIVE_MS", "U48_MAX", "Execution", "check_params", "check_work_params"]
-
 FORGIVE_MS = 600_000
 """A reduced credit is restored to `credit0` this long after it was last halved."""
 BAN_MS = 600_000

@@ -19,18 +19,6 @@ from edgora.wire.market.gas import MODEL_COST, GasReport, max_settlement_fee, mi
 from edgora.wire.market.transactions import Code, LongOffer, Offer, OfferFlag
 from edgora.wire.units import Wei, cost_wei
 
-__all__ = [
-    "add_gas_lines",
-    "agreed",
-    "batch_limit",
-    "check_offer",
-    "fee_per_task",
-    "is_priced",
-    "is_worth_settling",
-    "max_task_cost",
-    "settler_in_turn",
-]
-
 _CERTIFICATE_LINKS = 1
 """The number of extra block headers that a certificate usually needs."""
 _MIN_PAY_PER_GAS_COST = 10

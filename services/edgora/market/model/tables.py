@@ -8,8 +8,6 @@ from typing import Generic, TypeVar
 
 from edgora.wire.encoding.codec import decode, encode
 
-__all__ = ["Table", "bytes_keyed_table", "int_key_codec", "int_keyed_table"]
-
 K = TypeVar("K")
 R = TypeVar("R")
 

@@ -2,8 +2,6 @@
 
 from heapq import heappop, heappush
 
-__all__ = ["Timers"]
-
 _PURGE_SLACK = 64
 """The heap may hold this many more stale entries than valid ones, so that a small heap is not purged all the time."""
 

@@ -10,8 +10,6 @@ import msgspec
 from edgora.wire.encoding.codec import B32, U16, U32, U48, U64, U96, U128, from_u96, to_u96
 from edgora.wire.market.work import Grant, ServerReputation
 
-__all__ = ["LatencySample", "Miner", "MinerWire", "ProposedGrants", "Publisher", "WorkRound"]
-
 
 class _Record(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     pass

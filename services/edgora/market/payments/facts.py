@@ -45,8 +45,6 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.units import Digest
 
-__all__ = ["MAX_PENDING", "attest", "check_attestation", "fact_key", "is_known_kind"]
-
 MAX_PENDING = 256
 """The most attestations of one validator that may wait for a quorum. Beyond that, its oldest one is dropped."""
 

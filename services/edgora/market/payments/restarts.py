@@ -10,8 +10,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Restart
 from edgora.wire.market.transactions import BatchSettled, EpochAdvanced, Fact
 
-__all__ = ["begin", "note_attested", "note_handover", "open_if_safe", "unknown_batch"]
-
 
 def begin(execution: Execution, epoch: int, first_height: int) -> None:
     earlier = execution.state.restart

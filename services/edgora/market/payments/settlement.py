@@ -53,8 +53,6 @@ from edgora.wire.market import events
 from edgora.wire.market.gas import FULL_BATCH_TASKS, max_settlement_fee
 from edgora.wire.market.transactions import BatchSettled, Code, OfferFlag, Reason, TaskState, needs_confirming
 
-__all__ = ["batch_leaves", "certify_batch", "close_batch", "freeze", "freeze_at_ms", "task_leaf"]
-
 _LATENCY_LIMIT = 2**31
 """In one payload, a server's sums of desired and of actual latency in ms, for its reputation, must stay below this."""
 _MAX_COUNT = 0xFFFF

@@ -19,20 +19,6 @@ from edgora.wire.market.terms import RaiseCredit
 from edgora.wire.market.transactions import Code, MarketParams
 from edgora.wire.units import FINE_PER_WHOLE
 
-__all__ = [
-    "DETERRENCE_FACTOR",
-    "audit_rates",
-    "fine",
-    "idle_penalties",
-    "least_fine",
-    "max_raise",
-    "min_remaining_stake",
-    "required_stake",
-    "required_stake_at",
-    "split_fine",
-    "vote_for_credit",
-]
-
 DETERRENCE_FACTOR = 2
 """The ratio of a liar's expected fine to the gain from the lie."""
 _MAX_COUNTED_DISPUTES = 400

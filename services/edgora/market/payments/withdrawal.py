@@ -23,8 +23,6 @@ from edgora.wire.market import events
 from edgora.wire.market.gas import MODEL_CEILING
 from edgora.wire.market.transactions import Reason
 
-__all__ = ["payload_of", "requeue_content", "withdraw_if_too_large"]
-
 _ANY_SERVER_COUNT = 2**16
 """For `decode_payload`. The ledger made the payload itself, so its server ids need no check."""
 _NO_TASK = bytes(32)

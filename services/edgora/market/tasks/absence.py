@@ -16,8 +16,6 @@ from edgora.market.model.rules import require
 from edgora.market.tasks import lifecycle, standing
 from edgora.wire.market.transactions import Code
 
-__all__ = ["REPORT_TTL_MS", "is_unreached", "movable_tasks", "report", "report_unreached"]
-
 REPORT_TTL_MS = 30_000
 """A report expires after this time."""
 

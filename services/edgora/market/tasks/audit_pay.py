@@ -16,8 +16,6 @@ from edgora.market.model.rules import BASIS_POINTS
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market import events
 
-__all__ = ["book_debt", "debts_of", "note_sample", "repaid_fuel", "repaid_wei", "repay"]
-
 _MOST_ASKS = 2
 """A witness pays at most this many times its own ask, whatever price the task's user has chosen."""
 

@@ -9,8 +9,6 @@ from edgora.market.model.records import CallerTimeStart, Task
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, Offer
 from edgora.wire.versions import rules_of
 
-__all__ = ["applies_to", "had_same_rule", "note_start"]
-
 
 def note_start(execution: Execution) -> None:
     """Record the first block under the rule. Call it before a block's transactions."""

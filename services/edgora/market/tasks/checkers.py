@@ -15,8 +15,6 @@ from edgora.market.tasks.late_checkers import late_for
 from edgora.market.tasks.standing import is_last
 from edgora.wire.market.transactions import Offer, OfferFlag
 
-__all__ = ["choose", "name", "wanted_for"]
-
 
 def wanted_for(execution: Execution, offer: Offer) -> int:
     """How many checkers a task should have. A pack's calls are known only afterwards."""

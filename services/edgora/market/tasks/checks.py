@@ -69,29 +69,6 @@ from edgora.wire.tasks.environments import FUEL_PER_MS, MAX_CORES, servers_to_ve
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES
 from edgora.wire.units import ZERO_ADDRESS, whole_price
 
-__all__ = [
-    "AUDIT_EXTRA_MS",
-    "AUDIT_RUN_FACTOR",
-    "AuditFiling",
-    "CheckedOffer",
-    "CheckerFiling",
-    "ExecutorFiling",
-    "advert",
-    "audit_time_ms",
-    "can_audit_in_time",
-    "cancel",
-    "dispute",
-    "draw",
-    "evidence",
-    "may_hand_back",
-    "result",
-    "sender_server",
-    "sender_validator",
-    "settlement",
-    "task",
-    "tasks_awaiting_draw",
-]
-
 _ALL_FLAGS = int(OfferFlag.AUDITABLE | OfferFlag.BY_LOCK)
 
 

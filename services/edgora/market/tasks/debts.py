@@ -9,8 +9,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Filing, Task
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, STOPPED_CODES, ResultCode
 
-__all__ = ["JUDGING_CODES", "complaints", "is_owing", "owes"]
-
 JUDGING_CODES = DETERMINISTIC_CODES | STOPPED_CODES
 """Other codes, such as a timeout, depend on the server and say nothing about the task."""
 

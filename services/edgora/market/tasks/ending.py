@@ -10,8 +10,6 @@ from edgora.wire.chain.facts import EndScheduled
 from edgora.wire.market import times
 from edgora.wire.market.transactions import Code, Offer
 
-__all__ = ["check_end", "check_notice", "ends_ms", "schedule"]
-
 
 def schedule(execution: Execution, fact: EndScheduled) -> None:
     """Apply the fact, unless a later one has overtaken it."""

@@ -12,8 +12,6 @@ from edgora.market.model.records import RecentFines
 from edgora.wire.encoding.codec import from_u96, to_u96
 from edgora.wire.market.events import PenaltyPart
 
-__all__ = ["STAKE_DIVISOR", "collectable", "count", "pause_ends_ms"]
-
 STAKE_DIVISOR = 10
 """Recent fines take at most the stake divided by this."""
 _FADE_MS = 86_400_000

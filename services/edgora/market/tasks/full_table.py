@@ -7,8 +7,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.tasks.lifecycle import end_unpaid
 from edgora.wire.market.transactions import MAX_OPEN, Reason, TaskState
 
-__all__ = ["has_room", "make_room"]
-
 
 def has_room(execution: Execution, ue: bytes) -> bool:
     """Whether the table takes a task of this account, if need be in the place of another's."""

@@ -3,8 +3,6 @@
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import LateCheckers, Task
 
-__all__ = ["late_for", "note_wait"]
-
 _LATE_MS = 100
 """A checker is late if the user waits for it this much longer than for the executor."""
 _REMEMBERED_MS = 600_000

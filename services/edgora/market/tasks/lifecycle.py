@@ -30,41 +30,6 @@ from edgora.wire.market import events, times
 from edgora.wire.market.transactions import Offer, Reason, TaskState, VoucherPart
 from edgora.wire.units import Wei, ceil_div
 
-__all__ = [
-    "ask_to_stop",
-    "assign",
-    "auditor_fuel",
-    "book_auditors",
-    "can_fetch_again",
-    "can_reassign",
-    "certify",
-    "count_late",
-    "delete_old_tasks",
-    "dismiss_checkers",
-    "end_cancelled",
-    "end_unpaid",
-    "fault_ms",
-    "fetch_again",
-    "finalise",
-    "free_room",
-    "lose_dispute",
-    "mark_not_live",
-    "mark_refunded",
-    "measured_ms",
-    "new_run",
-    "open_task",
-    "pay_auditors",
-    "payment_shares",
-    "raise_credit",
-    "recover_credits",
-    "reopen",
-    "requeue",
-    "settle",
-    "take_back",
-    "task_cost",
-    "update_reputation",
-]
-
 MAX_RETENTION_MS = 60_000
 """Finished tasks stay in the state this long after their deadline, so that slow nodes learn how they ended.
 

@@ -27,8 +27,6 @@ from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, OpenTask
 
-__all__ = ["WantedRoom", "in_turns", "nearest_first", "wanted_room"]
-
 
 @dataclass(slots=True)
 class _Room:

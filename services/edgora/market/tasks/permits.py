@@ -14,8 +14,6 @@ from edgora.wire.market.transactions import Code, Reason, TaskState
 from edgora.wire.market.votes import Endorsed, Endorsement, Permit
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["decision", "endorse", "enforce", "is_open", "may_sell", "open_votes", "vote", "why_barred"]
-
 _MAX_WALLET_VOTES = 64
 """A validator's undecided votes on wallets. Addresses cost nothing, so a faulty one could fill the state with them."""
 

@@ -7,8 +7,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
 from edgora.wire.market.transactions import LiveServer, OpenTask
 
-__all__ = ["PlacementCache"]
-
 
 class PlacementCache:
     """A cache of the live servers that could take each OPEN task, ignoring room and deadline.

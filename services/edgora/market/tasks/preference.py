@@ -8,8 +8,6 @@ from edgora.wire.consortium.genesis import work_params
 from edgora.wire.market.transactions import Code
 from edgora.wire.market.votes import Preference
 
-__all__ = ["in_force", "load", "open_votes", "vote"]
-
 
 def in_force(execution: Execution) -> Preference:
     params, work = execution.params, execution.work_params

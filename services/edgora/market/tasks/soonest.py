@@ -23,8 +23,6 @@ from edgora.wire.market.short_calls import NEAR_DESIRED_MS, is_short_call
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask
 
-__all__ = ["Loads", "core_sellers", "measured_sellers", "narrowed", "only_on"]
-
 _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
 _TROUBLE_FACTOR, _TROUBLE_MS = 2, 5_000

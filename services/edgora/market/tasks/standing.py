@@ -18,17 +18,6 @@ from edgora.market.tasks import standstills
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, Reason
 
-__all__ = [
-    "avoid_for_user",
-    "count_fault",
-    "count_silence",
-    "excused_ms",
-    "is_last",
-    "most_excused_ms",
-    "note_pay",
-    "why_last",
-]
-
 _MINUTE_MS, _HOUR_MS, _DAY_MS = 60_000, 3_600_000, 86_400_000
 _FIRST_PERIOD_MS = {"ABSENT": _MINUTE_MS // 2, "LATE": _MINUTE_MS, "LOST_AUDIT": _HOUR_MS}
 _MAX_FAULTS = 12

@@ -10,8 +10,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Audit, Standstill, Task
 from edgora.wire.market import events
 
-__all__ = ["BEAT_MS", "excuses", "next_beat_ms", "notice"]
-
 BEAT_MS = 10_000
 """A gap of up to two beats can pass unnoticed. `file_ms` is at least that long."""
 

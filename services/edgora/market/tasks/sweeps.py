@@ -11,8 +11,6 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Sweep, Task
 from edgora.market.model.rules import MAX_ROUND_TASKS, room_of, slot_weight
 
-__all__ = ["advance", "begin_or_end", "further_tasks", "most_misses", "next_step_ms"]
-
 _WINDOW, _PACED_WINDOW = 32, 512
 """Paced servers belong to studies, whose policies should see all tasks that fit."""
 _STEP_MS = 100

@@ -23,8 +23,6 @@ from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, RoundInstance
 
-__all__ = ["apply_to", "bind_plans", "likely_server", "next_tasks", "pass_over_unwanted"]
-
 _USUAL_OUTPUT = 2 * 2**20
 _MISSES_PER_ACCOUNT = 2
 """In a long queue, so that one account's tasks cannot use up the search."""

@@ -29,8 +29,6 @@ from edgora.wire import rest
 from edgora.wire.tasks.files import MAX_CHUNK_BYTES, MAX_MANIFEST_BYTES, MAX_RUN_CHUNKS
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
-__all__ = ["build_app", "prepare_schemas"]
-
 _ABOUT = (
     "An edge server of an Edgora consortium. It runs sealed tasks for pay, and keeps the ledger with the other servers. "
     "Tasks must be signed and sealed: use the SDK or `edgora submit`, or `edgora gateway` for plain REST. "

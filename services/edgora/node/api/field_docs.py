@@ -14,8 +14,6 @@ from typing import Any
 
 from edgora.wire import rest
 
-__all__ = ["describe_fields"]
-
 _TWIN = re.compile(r"`(wire[\w.]+)\.(\w+)` in JSON")
 """A class whose docstring begins so also has the descriptions of the class that it names."""
 

@@ -37,8 +37,6 @@ from edgora.ports.runner import Runner
 from edgora.web.own_hosts import NAMES_FIX, OwnHosts
 from edgora.wire.urls import is_loopback
 
-__all__ = ["create_app"]
-
 
 def create_app(
     member: Member,

@@ -15,8 +15,6 @@ from edgora.ports.chain import Chain, HistoryExpired
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["ContractUse"]
-
 _UNASKED_BLOCKS = 100
 """So many blocks are read even if nobody asks, because a development chain keeps only 256."""
 _MOST_BLOCKS = 2_000

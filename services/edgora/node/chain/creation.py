@@ -12,8 +12,6 @@ from edgora.ports.journal import Journal
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["CreationSearch"]
-
 _KEY = "chain.creation"
 """The journal key of the block that was found, so that a long search is not repeated at the next start."""
 _FIRST_PAUSE_S = 1.0

@@ -5,8 +5,6 @@ from collections.abc import Callable
 from edgora.crypto.sign import SigningKey
 from edgora.ports.chain import AccountView, Chain, Mined
 
-__all__ = ["deposit_unless"]
-
 
 async def deposit_unless(
     chain: Chain, key: SigningKey, address: bytes, wei: int, is_funded: Callable[[AccountView], bool]

@@ -23,8 +23,6 @@ from edgora.wire.market.transactions import Reason
 from edgora.wire.reasons import reason_trouble
 from edgora.wire.troubles import Trouble
 
-__all__ = ["EndDuty"]
-
 _log = logging.getLogger("edgora.duty.ending")
 _TURN_MS = 4_000
 _POLL_S = 2.0

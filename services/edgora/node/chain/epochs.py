@@ -13,8 +13,6 @@ from edgora.node.view.member import Member
 from edgora.ports.chain import Chain
 from edgora.wire.errors import RuleRefused, Unavailable, Unknown
 
-__all__ = ["EpochDuty"]
-
 _log = logging.getLogger("edgora.duty.epochs")
 TURN_MS = 4_000
 """The minimum length of each validator's turn."""

@@ -19,8 +19,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.ledger.pbft import Evidence, Offence, SignedVote, find_offender
 from edgora.wire.market.transactions import code_name
 
-__all__ = ["EvidenceDuty"]
-
 _log = logging.getLogger("edgora.duty.evidence")
 POLL_S = 2.0
 """The polling interval."""

@@ -14,8 +14,6 @@ from edgora.wire import rest
 from edgora.wire.chain.coins import format_ether
 from edgora.wire.errors import Conflict, Refused, RuleRefused
 
-__all__ = ["MIN_DEPOSIT_WEI", "ExitRelay"]
-
 MIN_DEPOSIT_WEI = 10**15
 """The smallest deposit whose exit the node relays. A smaller one is not worth the 70,000 gas that the exit costs.
 

@@ -38,8 +38,6 @@ from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt
 from edgora.wire.market.transactions import ChainFact, Code, Deposited, Head, code_name
 from edgora.wire.troubles import Trouble
 
-__all__ = ["BLOCKS_PER_QUERY", "BLOCK_S", "DEFAULT_CONFIRMATIONS", "LOGS_DISAGREE", "LOGS_FIX", "ChainFacts"]
-
 _log = logging.getLogger("edgora.duty.chain")
 CONFIRM_AGE_MS = 2_000
 """On a development chain, how long after we first see a block its facts are attested."""

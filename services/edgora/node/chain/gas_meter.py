@@ -25,8 +25,6 @@ from edgora.wire.market.gas import MODEL_CEILING, MODEL_COST, GasReport
 from edgora.wire.troubles import Trouble
 from edgora.wire.units import ceil_div
 
-__all__ = ["GasMeter"]
-
 _log = logging.getLogger("edgora.duty.gas")
 POLL_S = 2.0
 MEASURE_EVERY_MS = 60_000

@@ -9,8 +9,6 @@ from edgora.wire.chain.settlement import MAX_GAS
 from edgora.wire.errors import EdgoraError
 from edgora.wire.troubles import Trouble
 
-__all__ = ["AMPLE_GAS", "GasMoney"]
-
 AMPLE_GAS = 30_000_000
 """The gas that an operator is asked to provide for."""
 _POLL_S = 60.0

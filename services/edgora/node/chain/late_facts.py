@@ -13,8 +13,6 @@ from edgora.ports.chain import Chain
 from edgora.wire.chain.facts import ChainFact, Exited, ExitRequested, ServerMetaChanged, ServerRegistered
 from edgora.wire.encoding.hashing import keccak
 
-__all__ = ["LateFacts"]
-
 _Value = ExitRequested | ServerMetaChanged
 
 

@@ -16,8 +16,6 @@ from edgora.ports.chain import Chain, ChainBlock, FoundFact
 from edgora.ports.journal import Journal
 from edgora.wire.errors import Unavailable
 
-__all__ = ["ChainMemory"]
-
 _READ_KEY = "chain.cursor"
 """The journal key of the last block that was read."""
 _FIRST_KEY = "chain.first"

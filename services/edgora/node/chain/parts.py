@@ -25,8 +25,6 @@ from edgora.ports.consensus import Consensus
 from edgora.ports.journal import Journal
 from edgora.wire.consortium.genesis import work_params
 
-__all__ = ["ChainParts"]
-
 
 class ChainParts:
     def __init__(

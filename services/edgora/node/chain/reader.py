@@ -17,8 +17,6 @@ from typing import NamedTuple
 from edgora.node.chain.rollback import kept_block
 from edgora.ports.chain import Chain, ChainBlock, FoundFact, HistoryExpired, LogsMissing
 
-__all__ = ["FactReader", "Reading"]
-
 MAX_SINGLE_BLOCKS = 256
 """Of a longer stretch without known roots, as after an outage, only so many of the newest blocks are read one by one."""
 _AT_ONCE = 8

@@ -21,8 +21,6 @@ from edgora.ports.store import EVENTS_PER_BLOCK, BlockReader
 from edgora.wire.errors import EdgoraError, NotFound
 from edgora.wire.market.events import BatchClosed, FactApplied
 
-__all__ = ["Receipts"]
-
 _PAUSE_S = 0.2
 """The pause after a look-up, which takes four requests."""
 _BUSY_PAUSE_S = 5

@@ -19,8 +19,6 @@ from edgora.ports.chain import Chain, FeeAboveCap, OtherDeployment
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.troubles import Trouble
 
-__all__ = ["Registration"]
-
 _log = logging.getLogger("edgora.duty.registration")
 POLL_S = 0.5
 """The polling interval."""

@@ -25,8 +25,6 @@ from edgora.wire.chain.coins import format_money
 from edgora.wire.errors import EdgoraError
 from edgora.wire.troubles import Trouble
 
-__all__ = ["ChainReview"]
-
 _log = logging.getLogger("edgora.duty.chain")
 _TALLY_KEY = "chain.tally"
 """The journal key of the tally with which the last review ended."""

@@ -18,8 +18,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import VoucherPart, code_name
 from edgora.wire.market.work import WorkParams
 
-__all__ = ["RewardPool", "pool_voucher"]
-
 _log = logging.getLogger("edgora.duty.pool")
 REFILL_BATCHES = 1_000
 """The number of batches whose rewards one refill covers."""

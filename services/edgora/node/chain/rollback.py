@@ -28,8 +28,6 @@ from edgora.wire.market.transactions import (
     ServerRegistered,
 )
 
-__all__ = ["FactLog", "Rollback", "cancelling_fact", "describe_fatal_loss", "fatal_loss_fix", "kept_block", "still_has"]
-
 MAX_FACTS = 256
 """The number of recent facts in the log. A rollback that loses more facts cannot be reported to the ledger."""
 _COUNT_KEY = "chain.facts"

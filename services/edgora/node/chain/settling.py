@@ -35,8 +35,6 @@ from edgora.wire.market.events import BatchCertified, BatchClosed, BatchFrozen
 from edgora.wire.market.transactions import code_name
 from edgora.wire.troubles import Trouble
 
-__all__ = ["Settle"]
-
 _log = logging.getLogger("edgora.duty.settle")
 TURN_MS = 2_000
 """The minimum length of each validator's turn."""

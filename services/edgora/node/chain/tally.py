@@ -10,8 +10,6 @@ from edgora.wire.chain import facts
 from edgora.wire.chain.settlement import lock_key
 from edgora.wire.encoding.codec import from_u96
 
-__all__ = ["Tally"]
-
 
 class _Account(msgspec.Struct, array_like=True):
     wei: int = 0

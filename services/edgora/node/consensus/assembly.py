@@ -40,8 +40,6 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.ledger.application import Application
 from edgora.wire.ledger.members import Member
 
-__all__ = ["ConsensusNode", "ReportContract", "ledger_config"]
-
 _log = logging.getLogger(__name__)
 ReportContract = Callable[[Callable[[ContractSeen], None]], Awaitable[None]]
 """Reads the contract, and passes what it finds to its argument."""

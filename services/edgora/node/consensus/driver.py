@@ -64,8 +64,6 @@ from edgora.wire.ledger.pbft import (
 )
 from edgora.wire.ledger.restarts import Ticket, split_checkpoint_epoch
 
-__all__ = ["Driver", "StateMachine"]
-
 _log = logging.getLogger(__name__)
 
 _TURN_INPUTS = 64

@@ -15,8 +15,6 @@ from edgora.ports.log import Log
 from edgora.ports.store import BlockStore, PastBlock, StoredBlock
 from edgora.wire.encoding.codec import encode
 
-__all__ = ["SignatureChecks", "StoreJob", "StoreWriter"]
-
 _INLINE_SIGNATURES = 32
 """A request with at most this many signatures is verified on the event loop. That takes a millisecond or two."""
 _JOB_SIGNATURES = 256

@@ -10,8 +10,6 @@ from collections.abc import Callable
 
 from edgora.foundation.pacer import Pacer
 
-__all__ = ["FollowerTime"]
-
 _EACH_US_PER_S = 50_000
 _ALL_US_PER_S = 150_000
 

@@ -14,8 +14,6 @@ from typing import NamedTuple
 from edgora.ledger.effects import ClientTx, ContractSeen, TimerFired, Verified
 from edgora.wire.ledger.pbft import TrafficClass
 
-__all__ = ["Frame", "Inbox"]
-
 _MAX_PEER_OCTETS = 2 * 2**20
 """The buffer limit per peer and traffic class, in bytes."""
 _MAX_CLIENT_TXS = 20_000

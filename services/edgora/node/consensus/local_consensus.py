@@ -26,8 +26,6 @@ from edgora.wire.ledger.restarts import Ticket
 from edgora.wire.reasons import CONSENSUS_WAITS
 from edgora.wire.tasks.peer import Documents, GetDocuments
 
-__all__ = ["LocalConsensus"]
-
 
 class LocalConsensus:
     """The node's consensus process, which orders and stores blocks, as seen by its API process, which serves clients."""

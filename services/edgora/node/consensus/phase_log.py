@@ -8,8 +8,6 @@ from edgora.foundation.decoding import prepared
 from edgora.ports.consensus import PhaseMark
 from edgora.wire.ledger import pbft
 
-__all__ = ["PhaseLog"]
-
 KEPT_BLOCKS = 1_024
 _OLDER_BLOCKS = {"task": 4_096, "view change": 256}
 """How many older records stay, by what makes them worth showing. One takes about 200 bytes for each validator."""

@@ -21,8 +21,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
 
-__all__ = ["Relay"]
-
 _MARK = b"\xc1"
 """Begins a relayed request. No MessagePack value begins with this byte, so no other request does."""
 _MAX_CALLS = 4

@@ -33,8 +33,6 @@ from edgora.wire.ledger.blocks import (
 from edgora.wire.market.events import AuditFiled, ResultFiled
 from edgora.wire.tasks import peer
 
-__all__ = ["Attestations"]
-
 _KEPT_HEIGHTS = 128
 """A near validator's signature must stay until a far one's arrives. This is three seconds of the quickest blocks."""
 _MAX_AGE_MS = 5_000

@@ -34,8 +34,6 @@ from edgora.wire.errors import NoSpace, NotFound, TooMany, Unavailable, WireErro
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks import peer
 
-__all__ = ["Bulk", "has_stated_size", "no_module"]
-
 T = TypeVar("T")
 
 HOLD_PATIENCE_S = 1.0

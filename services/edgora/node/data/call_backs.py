@@ -11,8 +11,6 @@ from edgora.node.data.directory import Directory
 from edgora.ports.files import PeerApi
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["CallBacks"]
-
 _TIMEOUT_S = 4.0
 _GAP_S = 1.0
 """Between two calls for one server. It chooses its URL, which could be somebody else's."""

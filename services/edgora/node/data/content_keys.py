@@ -13,8 +13,6 @@ from edgora.crypto.keys import SealingKey
 from edgora.crypto.seal import ContentKey, resolve_content_key, wrapped_key_for
 from edgora.node.data.records import InputRecord
 
-__all__ = ["ContentKeys"]
-
 CACHED_KEYS = 4_096
 """The number of unwrapped keys in the cache."""
 

@@ -18,8 +18,6 @@ from edgora.wire.errors import Conflict, NotFound, Unavailable
 from edgora.wire.market.events import ResultFiled, TaskEnded
 from edgora.wire.market.transactions import ResultCode, TaskState, filed_code
 
-__all__ = ["Deliveries"]
-
 WITHHELD_STATES = frozenset((TaskState.LATE, TaskState.DISPUTED))
 """The states in which the UE pays nothing for a result, and so does not get it."""
 MAX_AWAITED = 16_384

@@ -17,8 +17,6 @@ from edgora.wire.encoding.codec import decode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["Directory"]
-
 _log = logging.getLogger("edgora.directory")
 RETRY_S = 1.0
 

@@ -34,8 +34,6 @@ from edgora.wire.tasks.files import (
     run_from,
 )
 
-__all__ = ["Downloads"]
-
 _SERVERS_AT_ONCE = 3
 _REQUESTS_PER_SERVER = 2
 """One run of chunks is on its way while the other is checked and written."""

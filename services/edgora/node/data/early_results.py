@@ -17,8 +17,6 @@ from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import LongOffer
 from edgora.wire.tasks import peer
 
-__all__ = ["MAX_EARLY", "EarlyResults"]
-
 MAX_EARLY = 64
 _AREAS = (StorageArea.RESULTS, StorageArea.LOGS)
 

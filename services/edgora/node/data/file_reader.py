@@ -10,8 +10,6 @@ from edgora.ports.files import ChunkStore
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest
 
-__all__ = ["FileReader", "HeldFiles"]
-
 
 class FileReader:
     """`compute.limits.Readable` and `Known` for one file. It blocks, so it belongs on a runner's thread."""

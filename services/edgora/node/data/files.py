@@ -30,8 +30,6 @@ from edgora.wire.errors import Conflict, NoSpace, NotFound, Refused, TooMany
 from edgora.wire.market.transactions import MAX_PACK_BYTES
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, reuse_chunk_memory
 
-__all__ = ["KEEP_MS", "Files", "KeptFile", "Needs"]
-
 T = TypeVar("T")
 _log = logging.getLogger("edgora.files")
 KEEP_MS = 7 * 24 * 3_600_000

@@ -7,8 +7,6 @@ from edgora.wire.market.terms import MAX_MODEL_FILES
 from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.runtimes import ONNX
 
-__all__ = ["ModelFiles"]
-
 _REMEMBERED = 32 * MAX_MODEL_FILES
 """Most files that tasks name may be elsewhere, or their inputs."""
 

@@ -27,8 +27,6 @@ from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.peer import Download
 
-__all__ = ["ModuleAccess"]
-
 _DUTY_WAIT_S = 2.0
 """This node may be a few blocks behind the server that asks."""
 

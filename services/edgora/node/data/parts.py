@@ -20,8 +20,6 @@ from edgora.ports.files import ChunkStore, PeerApi
 from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.errors import Refused
 
-__all__ = ["DataParts"]
-
 _DISK_DIVISOR = 4
 """Files get at most a quarter of the disk by default. Then all default quotas and a ledger fit on a volume of 20 GiB."""
 

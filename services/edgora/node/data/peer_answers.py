@@ -35,8 +35,6 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavail
 from edgora.wire.market.transactions import Held, OfferFlag, TaskState
 from edgora.wire.tasks import peer
 
-__all__ = ["PeerAnswers"]
-
 T = TypeVar("T")
 AUTHORIZATION_WAIT_S = 2.0
 """How long a request waits for its authorization to appear in this node's copy of the ledger."""

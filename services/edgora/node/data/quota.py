@@ -12,8 +12,6 @@ from heapq import heapify, heappop, heapreplace
 
 from edgora.wire.errors import TooMany
 
-__all__ = ["DISK_BLOCK_OCTETS", "Owner", "Quota"]
-
 Owner = str | bytes
 """An authenticated account (bytes), or the network address (str) of a stranger, who uses no known account."""
 DISK_BLOCK_OCTETS = 4_096

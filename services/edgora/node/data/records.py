@@ -14,8 +14,6 @@ from edgora.wire.encoding.codec import B32, U8, decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import AnyOffer, Offer
 
-__all__ = ["InputRecord", "NodeKeys", "ResultRecord", "bare_log", "context_of", "held_log", "misfit"]
-
 
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """A stored sealed input. Either the UE uploaded it to this node, or the node fetched it to run or audit it."""

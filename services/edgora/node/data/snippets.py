@@ -9,8 +9,6 @@ from edgora.crypto.seal import ContentKey, Envelope
 from edgora.crypto.snippets import apply_keystream
 from edgora.wire.tasks.snippets import Snippets, put_back, snippet_id
 
-__all__ = ["SnippetCache"]
-
 _CAPACITY = 512
 """At most 8 MiB. One release of the client has about twenty snippets."""
 

@@ -29,8 +29,6 @@ from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import TaskState
 from edgora.wire.troubles import Trouble
 
-__all__ = ["DISK_RESERVE", "EARLY_BYTES", "EARLY_MS", "LEDGER_RESERVE", "Storage", "disk_full", "grant_key", "task_of"]
-
 STRANGER_DIVISOR = 16
 """All strangers together get 1/STRANGER_DIVISOR of each quota."""
 NOBODY = b""

@@ -24,8 +24,6 @@ from edgora.wire.market.events import TaskOpened
 from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks.files import MAX_RUN_CHUNKS
 
-__all__ = ["TaskFiles"]
-
 _HOLD_WAIT_S = 2.0
 """How long a request to hold a result waits for its download. It must be answered before the call times out."""
 

@@ -34,8 +34,6 @@ from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.versions import check_working
 
-__all__ = ["Uploads", "parse_result_key", "validate_input"]
-
 _REMEMBERED_UPLOADS = 1_024
 
 

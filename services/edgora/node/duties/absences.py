@@ -13,8 +13,6 @@ from edgora.ports.consensus import Consensus, ConsensusStatus, VoterView
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import Absent, code_name
 
-__all__ = ["SILENT_MS", "AbsenceDuty"]
-
 _log = logging.getLogger("edgora.duty.absences")
 POLL_S = 1.0
 """The polling interval."""

@@ -33,8 +33,6 @@ from edgora.wire.reasons import reason_sentence
 from edgora.wire.troubles import Trouble
 from edgora.wire.units import whole_price
 
-__all__ = ["Adverts"]
-
 _log = logging.getLogger("edgora.duty.adverts")
 POLL_S = 1.0
 """The polling interval."""

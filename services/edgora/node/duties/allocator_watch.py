@@ -17,8 +17,6 @@ from edgora.wire.errors import Unavailable, WireError
 from edgora.wire.market.events import RoundClosed, RoundOpened
 from edgora.wire.troubles import Trouble
 
-__all__ = ["AllocatorWatch"]
-
 _SILENCE_MS = 20_000
 """The bus and the allocator each give a sign of life about every five seconds."""
 _MISSED_ROUNDS = 2

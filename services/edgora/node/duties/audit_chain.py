@@ -15,8 +15,6 @@ from collections.abc import Callable
 from edgora.market.audits.draws import LENGTH, AuditChain
 from edgora.ports.journal import Journal
 
-__all__ = ["AuditChains"]
-
 _SEEDS_KEY = "audit.seeds"
 _SEED_OCTETS = 32
 

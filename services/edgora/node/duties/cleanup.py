@@ -14,8 +14,6 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea, Stored
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 
-__all__ = ["Cleanup"]
-
 _log = logging.getLogger("edgora.duty.cleanup")
 
 

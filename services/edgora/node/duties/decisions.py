@@ -23,8 +23,6 @@ from edgora.ports.journal import Journal
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 
-__all__ = ["DecisionLog"]
-
 _log = logging.getLogger("edgora.duty.decisions")
 MAX_PAPERS = 16
 MAX_DECISIONS = 200

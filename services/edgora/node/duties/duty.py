@@ -12,8 +12,6 @@ from typing import Protocol
 from edgora.ports.bus import Bus
 from edgora.wire.errors import Broken, EdgoraError, Unavailable
 
-__all__ = ["Duty", "consume", "supervise"]
-
 _log = logging.getLogger("edgora.duty")
 FIRST_BACKOFF_S = 0.2
 """The base of the backoff before a failed duty is restarted."""

@@ -8,8 +8,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import refusal_numbers, refusal_sentence
 from edgora.wire.market.votes import Endorsed, Endorsement
 
-__all__ = ["Endorsing"]
-
 _POLL_S = 1.0
 
 

@@ -17,8 +17,6 @@ from edgora.wire.market.events import TaskAssigned
 from edgora.wire.market.transactions import Offer
 from edgora.wire.tasks import peer
 
-__all__ = ["Forwards"]
-
 _log = logging.getLogger("edgora.duty.forwards")
 
 _MAX_BYTES = 2**16

@@ -19,8 +19,6 @@ from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import Phase, max_faulty
 
-__all__ = ["History"]
-
 _log = logging.getLogger("edgora.duty.history")
 _STEP = 64
 """The heights that are fetched and folded at a time."""

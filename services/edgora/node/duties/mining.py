@@ -32,8 +32,6 @@ from edgora.wire.market.work import (
     work_prefix,
 )
 
-__all__ = ["MiningDuty", "find_nonce"]
-
 T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.mine")
 BURST_PAUSE_S = 0.1

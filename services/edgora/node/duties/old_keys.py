@@ -15,8 +15,6 @@ from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
 from edgora.wire.market.transactions import MAX_DEADLINE_MS
 
-__all__ = ["OldKeyCleanup"]
-
 _log = logging.getLogger("edgora.duty.old_keys")
 
 

@@ -13,8 +13,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.troubles import Trouble, text_of
 
-__all__ = ["OwnReach"]
-
 _log = logging.getLogger("edgora.duty.own_reach")
 _CONFIRMED_PAUSE_S = 20.0
 _PAUSE_S = 2.0

@@ -11,8 +11,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, Upgrade
 from edgora.wire.versions import WORKING_VERSION, rules_trouble
 
-__all__ = ["pass_to_working_rules"]
-
 _log = logging.getLogger("edgora.node")
 _APPROVAL = Upgrade(WORKING_VERSION, height=0)
 

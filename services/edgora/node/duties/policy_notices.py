@@ -10,8 +10,6 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.events import RoundClosed
 from edgora.wire.market.instances import SOLE_NODE
 
-__all__ = ["PolicyNotices"]
-
 _REPEAT_S = 5.0
 """A notice is repeated for an allocator that has restarted."""
 _MISSED_ROUNDS = 2

@@ -15,8 +15,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import Event, TaskAssigned
 from edgora.wire.market.transactions import Absent
 
-__all__ = ["Reach"]
-
 _log = logging.getLogger("edgora.duty.reach")
 _TIMEOUT_S = 4.0
 _PAUSE_S = 5.0

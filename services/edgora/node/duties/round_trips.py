@@ -10,8 +10,6 @@ from edgora.node.data.peers import Peers
 from edgora.node.view.member import Member
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["RoundTrips"]
-
 _PAUSE_S = 60.0
 _FIRST_PAUSE_S = 0.25
 """Pauses grow from here, since links are down and processors are busy just after a start."""

@@ -36,8 +36,6 @@ from edgora.wire.market.transactions import (
     refusal_sentence,
 )
 
-__all__ = ["Rounds"]
-
 _log = logging.getLogger("edgora.duty.rounds")
 MAX_ROUNDS = 1_024
 """The number of recent rounds that `Rounds.skipped` keeps."""

@@ -13,8 +13,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.events import CancelAsked
 from edgora.wire.market.transactions import Silent
 
-__all__ = ["Silences"]
-
 _log = logging.getLogger("edgora.duty.silences")
 
 _ANSWER_S = 1.0

@@ -4,8 +4,6 @@ from collections.abc import Container, Hashable
 
 from edgora.node.view.member import Member
 
-__all__ = ["Turns"]
-
 MAX_TURN_MS = 60_000
 """The maximum length of a turn."""
 

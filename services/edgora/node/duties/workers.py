@@ -8,8 +8,6 @@ from functools import partial
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["TaskWorkers"]
-
 
 class TaskWorkers:
     """A duty's workers by offer id. A failed worker is logged and removed; the duty decides whether to retry."""

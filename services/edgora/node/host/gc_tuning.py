@@ -11,8 +11,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-__all__ = ["short_gc_pauses"]
-
 _THRESHOLDS = 10_000, 2, 3
 """The arguments of `gc.set_threshold`. With them, no collection takes much more than 10 ms of CPU time.
 

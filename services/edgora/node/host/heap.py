@@ -8,8 +8,6 @@ import asyncio
 
 from edgora.foundation.systems import trim_heap
 
-__all__ = ["keep_heap_trimmed"]
-
 _EVERY_S = 60.0
 
 

@@ -19,8 +19,6 @@ from edgora.ledger.storage.wal import scan
 from edgora.ports.blobs import StorageArea
 from edgora.wire.errors import Broken, Refused
 
-__all__ = ["copy_running"]
-
 _STORE = Path("consensus", "blocks.sqlite")
 _LOG = Path("consensus", "wal")
 _UNFINISHED = (".new", ".sqlite-wal", ".sqlite-shm", ".sqlite-journal")

@@ -7,8 +7,6 @@ from pathlib import Path, PurePosixPath
 
 from edgora.foundation.systems import usable_cores
 
-__all__ = ["Machine", "this_machine"]
-
 
 @dataclass(frozen=True, slots=True)
 class Machine:

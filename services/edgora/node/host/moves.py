@@ -9,8 +9,6 @@ from edgora.reading.user_files import read_text
 from edgora.wire.encoding.codec import U64
 from edgora.wire.errors import Refused
 
-__all__ = ["MOVES_FILE", "Moves", "read_moves"]
-
 MOVES_FILE = "moves.json"
 
 

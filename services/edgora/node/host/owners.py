@@ -8,8 +8,6 @@ from pathlib import Path
 
 from edgora.foundation.fsync import write_atomically
 
-__all__ = ["as_owner_of", "make_common_folder", "write_public"]
-
 
 def _make_public_folder(folder: Path) -> None:
     """Make the missing folders so that all can read them. Existing ones keep their mode."""

@@ -20,16 +20,6 @@ from edgora.reading import user_files
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import EdgoraError, Refused
 
-__all__ = [
-    "read_file",
-    "read_genesis",
-    "read_sealing_key",
-    "read_secret",
-    "read_signing_key",
-    "retired_key_files",
-    "run_main",
-]
-
 
 def read_file(path: Path, setting: str) -> bytes:
     """Read the file that `setting` names. Raises Refused if it cannot be read."""

@@ -15,8 +15,6 @@ from edgora.wire.market.transactions import MAX_OUTPUT, Advert
 from edgora.wire.tasks.runtimes import PAGE, WASI, host_bytes
 from edgora.wire.units import fine_price, whole_price
 
-__all__ = ["PACED_SLOTS", "PACED_SPEED", "SLOTS", "Supply", "short_advert"]
-
 PACED_SPEED = 2_000_000
 PACED_SLOTS = 2
 _PACED_CAPACITY = 2_000_000_000

@@ -9,8 +9,6 @@ from contextlib import contextmanager
 
 from edgora.wire.errors import TooMany
 
-__all__ = ["FairShare"]
-
 RETRY_AFTER_S = 5
 
 

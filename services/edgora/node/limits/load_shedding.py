@@ -23,8 +23,6 @@ import msgspec
 from edgora.wire.errors import TooMany
 from edgora.wire.market.events import TaskAssigned, TaskEnded, TaskOpened
 
-__all__ = ["LoadShedder"]
-
 SHED_THRESHOLD = 32
 """The number of requests in progress, or of waiting tasks, at which load shedding can begin."""
 MAX_REQUESTS = 1_024

@@ -9,8 +9,6 @@ from cachetools import FIFOCache
 
 from edgora.wire.errors import TooMany
 
-__all__ = ["MAX_KEYS", "TokenBuckets"]
-
 MAX_KEYS = 4_096
 
 

@@ -8,8 +8,6 @@ import asyncio
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 
-__all__ = ["MAX_INLINE_OCTETS", "to_thread_if_large"]
-
 P = ParamSpec("P")
 R = TypeVar("R")
 MAX_INLINE_OCTETS = 64 * 1024

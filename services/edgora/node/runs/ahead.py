@@ -25,8 +25,6 @@ from edgora.wire.market.short_calls import is_short_call
 from edgora.wire.market.transactions import LongOffer, Offer
 from edgora.wire.tasks.runtimes import CLASSIC
 
-__all__ = ["MAX_GUESS_S", "Guess", "GuessLimits", "Guesses", "may_run_ahead"]
-
 MAX_GUESS_S = 2.0
 _MAX_GUESSES, _MAX_OF_ACCOUNT = 16, 2
 _WASTE_SHARE, _MAX_WASTE_MS = 20, 2_000

@@ -45,8 +45,6 @@ from edgora.wire.market.events import (
 )
 from edgora.wire.market.transactions import DETERMINISTIC_CODES, Code, Draw, ResultCode, code_name
 
-__all__ = ["Audits", "Draws"]
-
 _log = logging.getLogger("edgora.duty.audits")
 RETRY_S = 0.5
 """The pause before a failed fetch or a failed audit is tried again."""

@@ -20,8 +20,6 @@ from edgora.node.view.member import Member
 from edgora.wire.errors import Unavailable
 from edgora.wire.rest import Installation
 
-__all__ = ["Builds"]
-
 _log = logging.getLogger("edgora.duty.runtimes")
 _FAILURE_S = 3.0
 """A failed installation is reported for so long, so that all who wait hear of it."""

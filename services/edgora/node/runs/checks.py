@@ -44,8 +44,6 @@ from edgora.wire.market.events import (
 from edgora.wire.market.transactions import PAID_CODES, LongOffer, TaskState, code_name
 from edgora.wire.tasks import peer
 
-__all__ = ["Checks"]
-
 _log = logging.getLogger("edgora.duty.checks")
 _TICK_S = 0.01
 

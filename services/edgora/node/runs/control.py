@@ -18,8 +18,6 @@ from edgora.wire.market.transactions import PAID_CODES, STOPPED_CODES, ResultCod
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Fuel
 
-__all__ = ["AuditControl", "RunControl", "Work"]
-
 
 @dataclass(slots=True)
 class RunControl:

@@ -20,8 +20,6 @@ from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.times import grace_ms
 from edgora.wire.market.transactions import ResultCode, ResultHash, TaskState
 
-__all__ = ["FINISH_S", "HAND_OVER_S", "Drain", "Owed"]
-
 _log = logging.getLogger("edgora.node")
 _PASS_ON_S, FINISH_S, HAND_OVER_S = 3.0, 15.0, 3.0
 """With the time for open requests, they fit into the 30 s after which container engines are told to kill a node."""

@@ -19,8 +19,6 @@ from edgora.wire.market.terms import TOKEN_CAPACITY, WHOLE_CORE
 from edgora.wire.tasks.peer import TestedPart
 from edgora.wire.troubles import Trouble
 
-__all__ = ["Fitness"]
-
 _log = logging.getLogger("edgora.duty.fitness")
 _SLOW_MS: Mapping[TestedPart, int] = {"processor": 2_500, "disk": 1_000, "blocks": 2_000}
 _FAR_QUICKER = 4

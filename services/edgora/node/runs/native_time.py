@@ -15,8 +15,6 @@ from edgora.wire.tasks.packs import START_FUEL, PackOutput, is_pack
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.units import Fuel
 
-__all__ = ["run_by_time", "spent_of", "verify_by_time"]
-
 
 def spent_of(offer: Offer, cpu_ms: int, speed: int) -> int:
     """Return what a run's time is worth, in fuel."""

@@ -27,8 +27,6 @@ from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Reason
 from edgora.wire.market.uplinks import Uplinks
 
-__all__ = ["FILE_LEAD_MS", "Pace", "Pacing", "pace"]
-
 _log = logging.getLogger("edgora.duty.pacing")
 FILE_LEAD_MS = 1_000
 """A run is stopped this long before its result must be filed."""

@@ -14,8 +14,6 @@ from edgora.node.runs.task_run import RunOutcome, TaskRunner
 from edgora.node.view.member import Member
 from edgora.wire.market.transactions import Offer, ResultHash, audit_digest
 
-__all__ = ["filing_of", "what_it_needs"]
-
 
 @asynccontextmanager
 async def what_it_needs(

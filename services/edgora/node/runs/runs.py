@@ -56,8 +56,6 @@ from edgora.wire.market.transactions import (
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import NOT_COMPILED, RunLog
 
-__all__ = ["Runs"]
-
 T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.runs")
 FETCH_ATTEMPTS = 4

@@ -15,8 +15,6 @@ from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.peer import TestedPart, Timing
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["NEVER_MS", "SelfTests"]
-
 NEVER_MS = 2**32
 """The time of a write that fails."""
 _ENDLESS_SPIN = TaskInput(b"\xff" * 16, b"").pack()

@@ -49,8 +49,6 @@ from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.tasks.shares import index_of
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["NO_DIGEST", "RunOutcome", "TaskRunner"]
-
 NO_DIGEST = bytes(32)
 """The result digest that a server files if it could not open the task's input. A real digest needs the input's key."""
 

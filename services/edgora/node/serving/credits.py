@@ -10,8 +10,6 @@ from edgora.node.view.archive import Archive, TaskRecord
 from edgora.wire import rest
 from edgora.wire.market.transactions import OfferFlag
 
-__all__ = ["credits_of"]
-
 
 def credits_of(task: TaskRecord, archive: Archive, log: DecisionLog) -> rest.Credits:
     followed = log.followed.get(resources.hex_of(task.offer_id))

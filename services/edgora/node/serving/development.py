@@ -16,8 +16,6 @@ from edgora.wire import rest
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused
 
-__all__ = ["Faucet", "Positions"]
-
 FAUCET_CALLS_PER_S = 2
 """The rate limit on faucet calls, shared by all clients."""
 FAUCET_BURST = 64

@@ -29,8 +29,6 @@ from edgora.wire.reasons import reason_trouble
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.troubles import Trouble
 
-__all__ = ["Earnings"]
-
 _LEDGER_MS = 30_000
 """A healthy ledger takes an advert, or a quorum's reports of the chain, well within this time."""
 _PAYMENT_MS = 120_000

@@ -30,8 +30,6 @@ from edgora.wire.errors import (
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt, SignedTx
 from edgora.wire.versions import check_working
 
-__all__ = ["TX_OCTETS", "Gateway", "TxProgress", "rule_refused"]
-
 TX_OCTETS = 16 * 1024
 """The maximum size of an encoded transaction."""
 CATCH_UP_MS = 1_000

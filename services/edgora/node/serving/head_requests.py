@@ -8,8 +8,6 @@ from edgora.node.serving.submissions import ChainWatch
 from edgora.node.view.member import Member, wait_at_most
 from edgora.wire.errors import Unavailable
 
-__all__ = ["HeadRequests"]
-
 _GAP_MS = 1_000
 """Validators remember a request for much longer, so one serves all tasks that arrive meanwhile."""
 

@@ -28,8 +28,6 @@ from edgora.wire.rest.tolerance import NOT_VOTING
 from edgora.wire.troubles import Trouble, text_of
 from edgora.wire.versions import rules_trouble
 
-__all__ = ["Health"]
-
 _STANDSTILLS = {"VIEW_CHANGE": "the validators have no primary", "SYNCING": "it is catching up"}
 _PAUSE_MS = 3_000
 _CATCH_UP_MS = 20_000

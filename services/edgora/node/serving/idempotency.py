@@ -8,8 +8,6 @@ from edgora.ports.journal import Journal
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Conflict
 
-__all__ = ["IDEMPOTENCY_KEYS", "IdempotencyKeys"]
-
 IDEMPOTENCY_KEYS = 4_096
 """The number of recent keys that a route remembers."""
 

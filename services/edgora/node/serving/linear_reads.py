@@ -13,8 +13,6 @@ from edgora.node.view.follower import Follower
 from edgora.wire.errors import Unavailable, Unknown
 from edgora.wire.ledger.blocks import quorum
 
-__all__ = ["LinearReads"]
-
 TIMEOUT_MS = 5_000
 """How long a read waits for the validators' reports, and for this node to catch up with them."""
 _ASK_AGAIN_MS = 250

@@ -8,8 +8,6 @@ from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.ledger.members import Member, NextMembers
 
-__all__ = ["membership"]
-
 
 def membership(executor: Executor, genesis: Genesis) -> rest.Membership:
     """Return the membership as of the last executed block."""

@@ -28,8 +28,6 @@ from edgora.node.view.proofs import Proofs
 from edgora.node.view.queries import Queries
 from edgora.ports.consensus import Consensus
 
-__all__ = ["Services"]
-
 
 class Services:
     def __init__(

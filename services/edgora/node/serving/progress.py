@@ -16,8 +16,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import TaskState
 from edgora.wire.tasks import peer
 
-__all__ = ["Progresses"]
-
 _FRESH_MS = 250
 """How long an executor's answer is reused, so that any number of readers cost it four calls a second."""
 _PATIENCE_S = 1.0

@@ -14,8 +14,6 @@ from edgora.ports.files import PeerApi
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 
-__all__ = ["RollCall"]
-
 _TIMEOUT_S = 1.5
 """A scrape of the metrics waits this long for a validator that hangs."""
 _FRESH_S = 1.0

@@ -18,8 +18,6 @@ from edgora.node.view.follower import Follower
 from edgora.ports.store import StoredEvent
 from edgora.web.events import event_frame
 
-__all__ = ["EventStreams"]
-
 EVENTS_PER_READ = 512
 KEEP_ALIVE_S = 15.0
 CACHED_FRAMES = 4_096

@@ -21,20 +21,6 @@ from edgora.wire.market.transactions import AnyOffer, BatchSettled, Reason, Task
 from edgora.wire.market.work import BatchPublisher, GrantsProposed, WorkRoundOpened, WorkWon
 from edgora.wire.rest.explorer import ContractCall
 
-__all__ = [
-    "ArchivedEvent",
-    "AuditRecord",
-    "BatchRecord",
-    "ChainReceipt",
-    "ChainTxRecord",
-    "EvidenceRecord",
-    "LateProposal",
-    "RoundRecord",
-    "TaskRecord",
-    "TransferRecord",
-    "WorkRoundRecord",
-]
-
 
 @dataclass(slots=True)
 class TaskRecord:

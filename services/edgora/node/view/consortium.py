@@ -8,8 +8,6 @@ from edgora.market.tasks import permits, preference
 from edgora.node.view.resources import build
 from edgora.wire import rest
 
-__all__ = ["consortium_resource"]
-
 P = TypeVar("P", bound=rest.Permit)
 
 

@@ -5,8 +5,6 @@ from edgora.node.view.member import Member
 from edgora.wire.tasks.runtimes import CLASSIC, kind_of
 from edgora.wire.troubles import Trouble
 
-__all__ = ["engine_trouble", "has_engine"]
-
 
 def has_engine(member: Member, runtime: str, engine: str) -> bool:
     return member.engines.get(runtime) == engine

@@ -47,8 +47,6 @@ from edgora.wire.ledger.members import Handover
 from edgora.wire.market.events import BatchCertified, BatchFrozen, Event, ResultFiled, RoundClosed, TaskOpened
 from edgora.wire.versions import WORKING_VERSION
 
-__all__ = ["BLOCK_WAIT_S", "COMPARE_EVERY", "AppliedBlock", "CertifiedState", "Follower"]
-
 _log = logging.getLogger("edgora.follower")
 EVENTS_PER_READ = 1_024
 CHUNK_BLOCKS = 32

@@ -25,8 +25,6 @@ from edgora.wire.errors import EdgoraError
 from edgora.wire.market.events import RoundOpened
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["MAX_TASKS", "GapRepair", "HistoryLost", "note_gap"]
-
 MAX_TASKS = 20_000
 """The most tasks from the gap's start on. They are held in memory, and written at once."""
 _ENDED = {TaskState.SETTLED, TaskState.REFUNDED}

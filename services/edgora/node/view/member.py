@@ -20,8 +20,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.application import Outcome
 from edgora.wire.ledger.blocks import Kind, OrderedTx, Receipt, Tx
 
-__all__ = ["Member", "wait_at_most"]
-
 _NO_TX_HASH = bytes(32)
 """Stands in for the hash of a transaction that is only predicted, and never signed."""
 

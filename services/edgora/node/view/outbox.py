@@ -27,8 +27,6 @@ from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind, LedgerCode, Receipt, SignedTx, Tx
 
-__all__ = ["FIRST_RESULT_LANE", "Outbox", "Sequences", "lane_of"]
-
 FIRST_RESULT_LANE = 100
 """The first of the lanes for RESULT_HASH."""
 _RESULT_LANE_COUNT = 8

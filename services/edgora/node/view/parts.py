@@ -12,8 +12,6 @@ from edgora.telemetry.metrics import NodeMetrics
 from edgora.telemetry.tracing import LedgerSpans
 from edgora.wire.consortium.genesis import Genesis
 
-__all__ = ["create_member", "create_outbox"]
-
 
 def create_member(
     genesis: Genesis,

@@ -8,8 +8,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks import peer
 
-__all__ = ["history_for_peer", "past_blocks"]
-
 _MAX_HEIGHTS, _ENOUGH_BYTES = 128, 256 * 1024
 """An answer is read on the event loop, and may have to cross a slow link."""
 _EVENTS_PER_READ = 16

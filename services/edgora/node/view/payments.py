@@ -12,8 +12,6 @@ from edgora.node.view.resources import hex_of
 from edgora.wire import rest
 from edgora.wire.chain.settlement import BURN, Line, Payload, Voucher, decode_payload, line_amount, lock_key, split
 
-__all__ = ["payments_of"]
-
 _ANY_SERVER = 2**16
 _Purpose = Literal["fee", "gas", "reward"]
 

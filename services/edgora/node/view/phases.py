@@ -6,8 +6,6 @@ from edgora.ports.consensus import Consensus, PhaseMark
 from edgora.wire import rest
 from edgora.wire.ledger.blocks import Header
 
-__all__ = ["block_phases"]
-
 _PHASES = ("VIEW_CHANGE", "NEW_VIEW", "PRE_PREPARE", "PREPARE", "COMMIT", "EXECUTE")
 """The order of what falls into one millisecond."""
 

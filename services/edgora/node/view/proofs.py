@@ -13,8 +13,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import NotFound, Unavailable
 from edgora.wire.ledger.blocks import Header, Receipt, ReceiptProof, TxProof
 
-__all__ = ["Proofs"]
-
 ProofName = Literal["TASK", "RESULT_HASH", "SETTLEMENT", "TX", "RECEIPT"]
 
 

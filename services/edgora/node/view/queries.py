@@ -19,8 +19,6 @@ from edgora.wire.market.transactions import Reason, ResultCode, TaskState, filed
 from edgora.wire.reasons import CONSENSUS_WAITS
 from edgora.wire.troubles import Trouble
 
-__all__ = ["Queries", "account_of", "alarm_trouble", "consensus_sentence"]
-
 T = TypeVar("T")
 
 

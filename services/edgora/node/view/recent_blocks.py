@@ -9,8 +9,6 @@ from edgora.ports.store import BlockReader, Changes, StoredBlock, StoredEvent
 from edgora.wire.codes import NOT_EXECUTED
 from edgora.wire.ledger.blocks import Certificate, Header
 
-__all__ = ["RecentBlocks"]
-
 CACHED_BLOCKS = 256
 """The number of cached blocks."""
 CACHED_TXS = 16_384

@@ -9,8 +9,6 @@ import msgspec
 from edgora.ports.archive_store import ArchiveRecord, ArchiveStore, RecordKind
 from edgora.wire.encoding.codec import decoder
 
-__all__ = ["RecordsByKey"]
-
 K = TypeVar("K", bytes, int)
 V = TypeVar("V")
 RECORDS_PER_READ = 64

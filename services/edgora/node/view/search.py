@@ -9,8 +9,6 @@ from edgora.node.view.follower import Follower
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 
-__all__ = ["search"]
-
 _QUERY = re.compile(
     r"(?:(?P<word>block|height|batch|round|server|node|task|account|address|tx|transaction)\s*)?"
     r"(?:(?:0x)?(?P<hex>[0-9a-f]{64}|[0-9a-f]{40}|[0-9a-f]{32})|#?(?P<number>[0-9]{1,15}|[0-9]{1,3}(?:,[0-9]{3}){1,4}))"

@@ -5,8 +5,6 @@ from dataclasses import dataclass, field
 
 from edgora.wire import rest
 
-__all__ = ["RunningTally"]
-
 _MOST_POINTS = 64
 _EQUAL_WITHIN = 1e-6
 """A relative difference that rounding explains."""

@@ -12,8 +12,6 @@ from edgora.wire.encoding.hashing import merkle_path
 from edgora.wire.errors import NotFound
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["payment_proof"]
-
 
 def payment_proof(proofs: Proofs, task: TaskRecord) -> PaymentProof:
     """Raises NotFound unless the task is settled and this node saw that happen."""

@@ -6,8 +6,6 @@ from edgora.node.view.archive_records import ArchivedEvent, ChainReceipt, TaskRe
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market import events
 
-__all__ = ["Totals"]
-
 _LATENCIES = 100
 _HEIGHTS = 64
 """More than the blocks by which certification lags."""

@@ -11,8 +11,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.numerals import parse_decimal
 from edgora.wire.units import ZERO_ADDRESS, Address, Wei, ceil_div
 
-__all__ = ["format_ether", "format_money", "has_valid_case", "parse_address", "parse_wei"]
-
 _DECIMALS: Final = {"wei": 0, "gwei": 9, "ether": 18, "ethers": 18, "eth": 18, "\u03be": 18}
 """The decimals of each unit, by its name in lower case. The last is the sign of ether, a capital xi."""
 _UNIT: Final = "|".join(_DECIMALS)

@@ -10,17 +10,6 @@ For the same reason, the id also records that a consortium was founded for appro
 
 from edgora.wire.errors import Refused
 
-__all__ = [
-    "DEVELOPMENT_CHAIN_ID",
-    "DEV_CHAINS",
-    "EVM_CHAIN_ID",
-    "GANACHE_CHAIN_ID",
-    "has_approved_mark",
-    "is_for_development",
-    "marked_for_development",
-    "marked_for_sellers",
-]
-
 DEVELOPMENT_CHAIN_ID = 31337
 """The default chain id of anvil and Hardhat."""
 EVM_CHAIN_ID = 131277322940537

@@ -6,24 +6,6 @@ Amounts are in wei.
 
 from edgora.wire.encoding.codec import B20, B32, U16, U32, U40, U64, U96, WireStruct
 
-__all__ = [
-    "BatchSettled",
-    "ChainFact",
-    "Deposited",
-    "EndScheduled",
-    "EpochAdvanced",
-    "ExitRequested",
-    "Exited",
-    "Fact",
-    "Head",
-    "OfferOpened",
-    "OfferRefunded",
-    "ServerMetaChanged",
-    "ServerRegistered",
-    "ServerSlashed",
-    "ServerUnbonding",
-]
-
 
 class Head(WireStruct, frozen=True, tag=0):
     """A block of the chain and its time. This is the only fact that is no event of the contract."""

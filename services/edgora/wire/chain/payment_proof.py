@@ -8,8 +8,6 @@ from edgora.wire.encoding.codec import B32, U32, U64, WireStruct
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import ReceiptProof, TxProof
 
-__all__ = ["PaymentProof"]
-
 _VERIFY_TASK = (
     b"verifyTask(uint64,bytes32,bytes32,(uint64,uint64,uint32,uint32,uint64,bytes32,bytes,bytes32[],bytes),"
     b"bytes32,uint256,uint256,bytes32[])"

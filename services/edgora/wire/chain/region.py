@@ -12,8 +12,6 @@ from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import Address
 
-__all__ = ["ContractParameters", "Move", "region_address", "region_code", "shared_contract_of"]
-
 # An ERC-1167 proxy is this prefix, the address of the shared contract, and this suffix.
 _PROXY_PREFIX = bytes.fromhex("363d3d373d3d3d363d73")
 _PROXY_SUFFIX = bytes.fromhex("5af43d82803e903d91602b57fd5bf3")

@@ -17,53 +17,6 @@ from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import Certificate, Header, Kind, ReceiptProof, quorum
 from edgora.wire.units import Address, Digest, Fuel, GweiPerMfuel, Wei, cost_wei
 
-__all__ = [
-    "BURN",
-    "GAS_BASE",
-    "GAS_LINE",
-    "GAS_LINK",
-    "GAS_LOCK",
-    "GAS_PENALTY",
-    "GAS_SECTION",
-    "GAS_SERVER",
-    "GAS_VALIDATOR",
-    "MAX_GAS",
-    "MAX_LINES",
-    "MAX_PAYLOAD",
-    "MAX_PENALTIES",
-    "MAX_SERVERS",
-    "MAX_VALIDATORS",
-    "MIN_VALIDATORS",
-    "TX_GAS_CAP",
-    "BadPayload",
-    "Batch",
-    "CertificateArguments",
-    "Exit",
-    "Line",
-    "LockLine",
-    "Payload",
-    "Penalty",
-    "Section",
-    "ServerRow",
-    "TaskLeaf",
-    "Voucher",
-    "certificate_arguments",
-    "created_address",
-    "decode_payload",
-    "encode_payload",
-    "epoch_arguments",
-    "exact_quorum",
-    "fits",
-    "line_amount",
-    "lock_key",
-    "market_address",
-    "payload_gas",
-    "payload_hash",
-    "settlement_output",
-    "split",
-    "task_root",
-]
-
 # ---- limits ----------------------------------------------------------------------------------------------------------
 
 MIN_VALIDATORS = 4

@@ -26,19 +26,6 @@ from edgora.wire.market.work import WorkParams
 from edgora.wire.units import Address, Digest
 from edgora.wire.versions import rules_of
 
-__all__ = [
-    "ConsensusParams",
-    "Genesis",
-    "GenesisServer",
-    "GenesisValidator",
-    "LinkEndpoint",
-    "RegionGenesis",
-    "WorkGenesis",
-    "as_region",
-    "with_work_rounds",
-    "work_params",
-]
-
 
 class ConsensusParams(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     """Parameters of the ledger."""

@@ -10,8 +10,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import Digest
 
-__all__ = ["ServerMetadata"]
-
 
 class ServerMetadata(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
     endpoint: str

@@ -10,8 +10,6 @@ from edgora.wire.encoding.codec import B20, B32
 from edgora.wire.encoding.eip712 import Domain, Typed
 from edgora.wire.units import Digest
 
-__all__ = ["GenesisAgreement", "MemberDocument"]
-
 _DOMAIN = Domain("EdgoraMember", chain_id=0, salt=bytes(32))
 """This domain belongs to no consortium, because member documents are signed before the genesis document exists."""
 

@@ -11,32 +11,6 @@ import msgspec
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import WireError
 
-__all__ = [
-    "B20",
-    "B32",
-    "B65",
-    "U8",
-    "U16",
-    "U32",
-    "U40",
-    "U48",
-    "U56",
-    "U64",
-    "U96",
-    "U128",
-    "WireEvent",
-    "WireStruct",
-    "decode",
-    "decode_with",
-    "decoder",
-    "either",
-    "encode",
-    "from_u96",
-    "from_u128",
-    "to_u96",
-    "to_u128",
-]
-
 T = TypeVar("T")
 
 # U<n> is an unsigned integer of n bits, and B<n> is a string of n bytes.

@@ -15,8 +15,6 @@ import msgspec
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import Digest
 
-__all__ = ["Domain", "Typed"]
-
 _WordEncoder = Callable[[Any], bytes]
 
 

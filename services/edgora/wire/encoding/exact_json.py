@@ -5,8 +5,6 @@ from typing import Final
 
 import msgspec
 
-__all__ = ["MAX_EXACT", "exact_json"]
-
 MAX_EXACT: Final = 2**53 - 1
 """JavaScript's `Number.MAX_SAFE_INTEGER`."""
 

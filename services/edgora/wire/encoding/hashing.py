@@ -13,9 +13,6 @@ from tiny_keccak import keccak256
 
 from edgora.wire.units import Digest
 
-__all__ = ["EMPTY_ROOT", "keccak", "keccak_large", "merkle_leaf", "merkle_path", "merkle_root", "merkle_verify"]
-
-
 keccak = cast(Callable[[bytes], Digest], keccak256)
 """Return the keccak-256 hash of the bytes."""
 

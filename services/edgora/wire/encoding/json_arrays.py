@@ -15,8 +15,6 @@ from numpy.typing import NDArray
 from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.large_json import PIECE_BYTES, few_items, has_many_values, is_array, is_object
 
-__all__ = ["NOT_FINITE", "UnevenItems", "pieces", "to_array"]
-
 NOT_FINITE: Final[Mapping[str, Any]] = {"Infinity": np.isposinf, "-Infinity": np.isneginf, "NaN": np.isnan}
 """JSON has no such numbers. These texts are those of protobuf's JSON, and numpy and JavaScript read them."""
 _JSON_TYPES: Final[Mapping[str, set[type]]] = {"f": {int, float}, "i": {int}, "u": {int}, "b": {bool}, "T": {str}}

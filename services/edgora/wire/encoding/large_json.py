@@ -18,22 +18,6 @@ from msgspec import Raw
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused, TooLarge
 
-__all__ = [
-    "LARGE_BYTES",
-    "LONG_TEXT",
-    "MAX_DEPTH",
-    "MOST_VALUES",
-    "PIECE_BYTES",
-    "check_count",
-    "check_json_depth",
-    "few_items",
-    "has_many_values",
-    "is_array",
-    "is_object",
-    "members",
-    "too_deep",
-]
-
 LARGE_BYTES: Final = 10**6
 """Up to this size, even a body of empty lists is parsed in a moment."""
 MOST_VALUES: Final = 2**16

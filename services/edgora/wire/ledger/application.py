@@ -11,8 +11,6 @@ import msgspec
 from edgora.wire.ledger.blocks import BlockContext, OrderedTx
 from edgora.wire.units import Millis
 
-__all__ = ["LEDGER_KEY_PREFIX", "Application", "Applied", "OnChain", "Outcome", "TellsUrgency", "Writes"]
-
 LEDGER_KEY_PREFIX = b"\x00ledger/"
 """State keys with this prefix belong to the ledger. An application must not write them."""
 

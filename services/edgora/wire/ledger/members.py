@@ -14,18 +14,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Certificate, Epoch, Header, validators_hash
 from edgora.wire.units import Digest
 
-__all__ = [
-    "MIN_MEMBERS",
-    "EpochRecord",
-    "Handover",
-    "Member",
-    "Members",
-    "NextMembers",
-    "Return",
-    "epoch_hash",
-    "members_hash",
-]
-
 MIN_MEMBERS = 4
 """The minimum size of a validator set. The contract refuses smaller sets."""
 _MAX_MEMBERS = 64

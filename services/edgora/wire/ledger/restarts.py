@@ -15,8 +15,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.ledger.blocks import Header
 from edgora.wire.units import ZERO_ADDRESS
 
-__all__ = ["Ticket", "checkpoint_epoch", "first_view_at", "is_restart", "split_checkpoint_epoch"]
-
 _VIEWS_PER_S = 2**20
 """Far more views, and epochs, than a ledger uses. Their product with a Unix time is still exact in JavaScript."""
 _HASH_OCTETS = 8

@@ -13,8 +13,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.ledger.blocks import Certificate, Header
 from edgora.wire.units import Digest
 
-__all__ = ["DEPTH", "StateProof", "StateProofs", "bucket_hash", "bucket_of"]
-
 DEPTH = 12
 """Levels of the tree above its buckets."""
 

@@ -14,33 +14,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import START_FUEL, ChannelInput
 from edgora.wire.tasks.snippets import SnippetId, Snippets
 
-__all__ = [
-    "ANSWER_CODES",
-    "BEAT_MS",
-    "CORE_MS",
-    "MAX_CALLS",
-    "MAX_CALL_BYTES",
-    "MAX_MESSAGE_BYTES",
-    "SUMMARY_BYTES",
-    "AnswerMessage",
-    "Answered",
-    "CallMessage",
-    "CallResult",
-    "Called",
-    "CallsRecord",
-    "ChannelOutput",
-    "Connect",
-    "Greeting",
-    "PackClosed",
-    "Piece",
-    "SnippetCall",
-    "SnippetGreeting",
-    "Transcript",
-    "chained",
-    "decode_call",
-    "decode_greeting",
-]
-
 MAX_CALLS: Final = 65_536
 MAX_CALL_BYTES: Final = 16 * 2**20
 MAX_MESSAGE_BYTES: Final = MAX_CALL_BYTES + 2**17

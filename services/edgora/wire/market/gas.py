@@ -19,20 +19,6 @@ from edgora.wire.encoding.codec import U32, WireStruct
 from edgora.wire.market.transactions import MarketParams, OfferFlag
 from edgora.wire.units import Wei, cost_wei
 
-__all__ = [
-    "FULL_BATCH_TASKS",
-    "GAS_PRICE_UNIT",
-    "MODEL_CEILING",
-    "MODEL_COST",
-    "GasReport",
-    "PricedParams",
-    "gas_flags",
-    "max_settlement_fee",
-    "min_task_pay",
-    "reserved_gas",
-    "task_gas",
-]
-
 FULL_BATCH_TASKS = 100
 """Where gas is free, the ledger freezes a batch as soon as this many ended tasks wait. It also sets `min_task_pay`."""
 GAS_PRICE_UNIT = 10**6

@@ -8,8 +8,6 @@ from typing import TYPE_CHECKING
 from edgora.wire.encoding.codec import U8, U16, U32, U64, either
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 
-__all__ = ["SOLE_NODE", "AnyInstance", "LongInstance", "LongLiveServer", "LongOpenTask", "WideOpenTask", "short_form"]
-
 SOLE_NODE = 0
 """The node whose allocator runs a sole policy. With several, the best of their plans would win."""
 

@@ -3,8 +3,6 @@
 from edgora.wire.market.transactions import Offer, OfferFlag
 from edgora.wire.versions import RuleSet
 
-__all__ = ["MAX_SHORT_BYTES", "NEAR_DESIRED_MS", "is_short_call"]
-
 MAX_SHORT_BYTES = 2**16
 NEAR_DESIRED_MS = 999
 """The desired time with which a short call asks to stay at its source, since an offer has no free flag.

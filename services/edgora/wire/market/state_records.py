@@ -13,17 +13,6 @@ from edgora.wire.encoding.codec import B20, B32, U16, U48, U96
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Advert
 
-__all__ = [
-    "AccountTotals",
-    "ServerAdmission",
-    "ServerTerms",
-    "account_key",
-    "admission_key",
-    "read_record",
-    "server_key",
-    "terms_key",
-]
-
 R = TypeVar("R", bound=msgspec.Struct)
 
 

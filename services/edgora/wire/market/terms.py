@@ -15,23 +15,6 @@ from edgora.wire.market.transactions import MAX_RUN_MS, Advert, Offer
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI, host_bytes
 from edgora.wire.units import FINE_PER_WHOLE, ceil_div
 
-__all__ = [
-    "DEFAULT_CREDIT",
-    "MAX_MODEL_FILES",
-    "MAX_NAME_LENGTH",
-    "MAX_RUNTIMES",
-    "TOKEN_CAPACITY",
-    "WHOLE_CORE",
-    "AnyAdvert",
-    "LongAdvert",
-    "RaiseCredit",
-    "TaskLimits",
-    "Terms",
-    "counting_engine",
-    "default_capacity",
-    "memory_mib",
-]
-
 TOKEN_CAPACITY = 1
 """The capacity of a server that takes no tasks, but stays live for those whose source it is."""
 WHOLE_CORE = 1000

@@ -8,29 +8,6 @@ from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_RUN_MS, Advert, LiveServer, MarketParams
 from edgora.wire.units import ceil_div
 
-__all__ = [
-    "BASE_MS",
-    "HAND_BACK_MS",
-    "LONG_MS",
-    "OPEN_MS",
-    "allowed_ms",
-    "audit_max_ms",
-    "budget_ms",
-    "charged_fuel",
-    "expected_ms",
-    "grace_ms",
-    "is_slow",
-    "latest_deadline_ms",
-    "long_sharers",
-    "ordinary_ms",
-    "payable_by_ms",
-    "promised_ms",
-    "resolved_ms",
-    "short_run_ms",
-    "spent_fuel",
-    "transfer_ms",
-]
-
 _ORDINARY_SPREAD = 4
 """Ordinary programs use their fuel up to this many times more slowly than the code with which servers measure."""
 BASE_MS = 250

@@ -3,8 +3,6 @@
 import math
 from array import array
 
-__all__ = ["Uplinks"]
-
 
 class Uplinks:
     """The queues at the servers' uplinks. Transfers leave in the order in which they come. It has no clock."""

@@ -3,8 +3,6 @@
 from edgora.wire.encoding.codec import B20, B65, U16, WireStruct
 from edgora.wire.encoding.eip712 import Typed
 
-__all__ = ["Endorsed", "Endorsement", "Permit", "Preference"]
-
 
 class Permit(WireStruct, frozen=True):
     """A validator's vote that somebody may sell, or may not."""

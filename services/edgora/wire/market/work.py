@@ -12,25 +12,6 @@ from edgora.wire.encoding.codec import B32, U16, U32, U48, U64, U96, U128, WireE
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.units import Digest
 
-__all__ = [
-    "PPM",
-    "BatchPublisher",
-    "Grant",
-    "GrantsInstance",
-    "GrantsPayload",
-    "GrantsProposed",
-    "RewardPaid",
-    "ServerReputation",
-    "TrustChanged",
-    "WorkOrphaned",
-    "WorkParams",
-    "WorkPayload",
-    "WorkRoundOpened",
-    "WorkWon",
-    "work_digest",
-    "work_prefix",
-]
-
 PPM = 1_000_000
 
 Grant = tuple[U16, U32]

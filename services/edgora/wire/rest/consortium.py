@@ -4,8 +4,6 @@ from dataclasses import dataclass
 
 from edgora.wire.rest.shapes import Hex20
 
-__all__ = ["Consortium", "Permit", "Preference", "SellerPermit", "WalletPermit"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Permit:

@@ -10,8 +10,6 @@ from edgora.wire.market.transactions import Offer
 from edgora.wire.rest.offers import offer_body
 from edgora.wire.rest.shapes import Hex, Hex20, Hex32, OfferBody
 
-__all__ = ["Contract", "TaskEvidence", "evidence_body"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Contract:

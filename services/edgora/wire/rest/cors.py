@@ -6,8 +6,6 @@ faucet of a development chain. The ledger and the contract require the device's 
 
 import re
 
-__all__ = ["is_open_to_browsers", "is_ue_write_path"]
-
 _READ_PATH = re.compile("(/[A-Za-z0-9_-]+)+")
 _WRITE_PATH = re.compile(
     "/(inputs/[^/]+|modules/[^/]+|files/[^/]+(/chunks/[^/]+)?"

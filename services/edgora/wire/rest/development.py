@@ -12,8 +12,6 @@ import msgspec
 
 from edgora.wire.rest.shapes import STRICT, Hex20, Hex32, Shape, Wei
 
-__all__ = ["FaucetOrder", "FaucetReceipt", "LieOrder", "PaperPart", "Position", "PositionList", "PositionReport"]
-
 _MAX_METRES = 1e6
 _MAX_POSITIONS = 256
 """The most positions in one report. At about 100 bytes each, a report fits the default limit on request bodies."""

@@ -5,24 +5,6 @@ from typing import Literal
 
 from edgora.wire.rest.shapes import Hex20, Hex32, Wei
 
-__all__ = [
-    "Audit",
-    "AuditPage",
-    "ChainTx",
-    "ContractCall",
-    "ContractEvent",
-    "ContractMoney",
-    "ContractUse",
-    "FunctionUse",
-    "Match",
-    "Matches",
-    "Payment",
-    "Payments",
-    "Totals",
-    "Transfer",
-    "TransferPage",
-]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Totals:

@@ -4,8 +4,6 @@ from dataclasses import dataclass
 
 from edgora.wire.rest.shapes import Hex32
 
-__all__ = ["LinkProbe", "StoredFile"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StoredFile:

@@ -5,8 +5,6 @@ from dataclasses import dataclass
 from edgora.wire.rest.platform import Validator
 from edgora.wire.rest.shapes import Hex, Hex20
 
-__all__ = ["Joining"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Joining:

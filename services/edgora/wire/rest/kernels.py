@@ -5,8 +5,6 @@ from typing import Literal
 
 from edgora.wire.rest.shapes import Hex32
 
-__all__ = ["Kernel", "KernelPage"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KernelArgument:

@@ -6,36 +6,6 @@ from typing import Literal
 from edgora.wire.rest.shapes import STRICT, U16, U32, U64, Hex, Hex20, Hex32, Hex65, LedgerLevel, Problem
 from edgora.wire.troubles import Trouble
 
-__all__ = [
-    "Block",
-    "BlockPage",
-    "BlockPhases",
-    "BlockSummary",
-    "Checkpoint",
-    "CheckpointList",
-    "EpochInfo",
-    "EvidenceItem",
-    "EvidenceList",
-    "Header",
-    "HeaderList",
-    "Health",
-    "HeldEvidence",
-    "PhaseMark",
-    "Proof",
-    "Receipt",
-    "StateValue",
-    "Status",
-    "Tx",
-    "TxOrder",
-    "TxOrders",
-    "TxOutcome",
-    "TxOutcomes",
-    "TxStatus",
-    "ViewHistory",
-    "ViewStep",
-    "Voter",
-]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Receipt:

@@ -9,19 +9,6 @@ from typing import Any, Literal
 
 from edgora.wire.rest.shapes import Hex20, Hex32, ReasonBody, Wei
 
-__all__ = [
-    "Allocation",
-    "AllocationPage",
-    "Alternative",
-    "Batch",
-    "BatchPage",
-    "Choice",
-    "Event",
-    "Pair",
-    "Proposal",
-    "SkippedRound",
-]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alternative:

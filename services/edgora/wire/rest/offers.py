@@ -10,8 +10,6 @@ from edgora.wire.market.transactions import FileRef, LongOffer, Offer
 from edgora.wire.rest.platform import TaskLimits, Terms
 from edgora.wire.rest.shapes import LongOfferPart, OfferBody, OfferFile
 
-__all__ = ["limits_body", "offer_body", "offer_of", "terms_body", "terms_of"]
-
 _LONG_NUMBERS = ("fine_price", "run_ms", "runs", "module_bytes")
 
 

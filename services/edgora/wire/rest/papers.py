@@ -11,23 +11,6 @@ import msgspec
 
 from edgora.wire.rest.shapes import STRICT, Hex20, Hex32, Shape
 
-__all__ = [
-    "MAX_INSTANCE_CHARS",
-    "MAX_REPORTED",
-    "Credit",
-    "Credits",
-    "Decision",
-    "DecisionInstance",
-    "DecisionPage",
-    "FleetReport",
-    "FollowedChoice",
-    "Paper",
-    "PaperPage",
-    "Placement",
-    "Tally",
-    "TallyPoint",
-]
-
 MAX_REPORTED = 48
 """The most decisions, and the most tasks, in one `FleetReport`. So many fit the default limit on request bodies."""
 MAX_INSTANCE_CHARS = 65_536

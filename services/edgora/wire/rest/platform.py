@@ -10,35 +10,6 @@ from dataclasses import dataclass, field
 from edgora.wire.rest.shapes import STRICT, U40, Hex, Hex20, Hex32, Hex65, Wei
 from edgora.wire.troubles import Trouble
 
-__all__ = [
-    "Account",
-    "Advert",
-    "ConsensusParams",
-    "Exit",
-    "ExitOrder",
-    "Info",
-    "Installation",
-    "KeyDocument",
-    "Lane",
-    "Limits",
-    "MarketParams",
-    "Membership",
-    "MoveOrder",
-    "NextValidators",
-    "OwnModel",
-    "Reputation",
-    "Rules",
-    "Runtime",
-    "Server",
-    "ServerList",
-    "TariffTerm",
-    "TaskLimits",
-    "Terms",
-    "Upgrade",
-    "Validator",
-    "Voucher",
-]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MarketParams:

@@ -7,37 +7,6 @@ import msgspec
 
 from edgora.wire.chain.coins import has_valid_case
 
-__all__ = [
-    "B64",
-    "STRICT",
-    "U8",
-    "U16",
-    "U32",
-    "U40",
-    "U48",
-    "U64",
-    "Hex",
-    "Hex20",
-    "Hex32",
-    "Hex65",
-    "JweEnvelope",
-    "JweRecipient",
-    "JweRecipientHeader",
-    "LedgerLevel",
-    "LongOfferPart",
-    "OfferBody",
-    "OfferFile",
-    "Problem",
-    "ReasonBody",
-    "Shape",
-    "TaskStateName",
-    "Text",
-    "VoucherBody",
-    "WaitLevel",
-    "Wei",
-    "WrongChecksum",
-]
-
 
 class Shape:
     """A pydantic constraint that takes the same keywords as `msgspec.Meta`. It avoids importing pydantic here."""

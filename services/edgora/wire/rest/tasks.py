@@ -29,24 +29,6 @@ from edgora.wire.rest.shapes import (
     Wei,
 )
 
-__all__ = [
-    "CancelOrder",
-    "InputUpload",
-    "Module",
-    "RefuteOrder",
-    "Result",
-    "SealedResult",
-    "StoredInput",
-    "Task",
-    "TaskAccepted",
-    "TaskDelivery",
-    "TaskPage",
-    "TaskProgress",
-    "TaskProofs",
-    "TaskSubmission",
-    "Why",
-]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InputUpload:

@@ -7,8 +7,6 @@ from typing import Literal
 
 from edgora.wire.rest.ledger import Status, Voter
 
-__all__ = ["NOT_VOTING", "STANDSTILL_MS", "LedgerState", "Tolerance", "ledger_state", "tolerance_of", "with_roll_call"]
-
 LedgerState = Literal["RUNS", "STANDS_STILL", "UNKNOWN"]
 STANDSTILL_MS = 10_000
 """A validator whose transactions have waited so long without any block sees the ledger stand still."""

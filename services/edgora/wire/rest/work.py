@@ -8,8 +8,6 @@ from dataclasses import dataclass
 
 from edgora.wire.rest.shapes import Hex32, ReasonBody, Wei
 
-__all__ = ["Grant", "GrantsProposal", "Miner", "WorkPage", "WorkRound"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Miner:

@@ -17,25 +17,6 @@ from typing import Final, NamedTuple
 from edgora.wire.tasks.runtimes import ENVIRONMENT_PREFIX
 from edgora.wire.versions import RuleSet
 
-__all__ = [
-    "DIGEST_LENGTH",
-    "FUEL_PER_MS",
-    "LOG_APART",
-    "MAX_CORES",
-    "NAME",
-    "PREFIX",
-    "REPEATABLE",
-    "SCIENCE",
-    "STACK_HEADING",
-    "Environment",
-    "approved_environments",
-    "backed_fuel",
-    "is_environment",
-    "plausible_fuel",
-    "servers_to_verify",
-    "signed_ms",
-]
-
 PREFIX: Final = ENVIRONMENT_PREFIX
 SCIENCE: Final = "science"
 NAME: Final = re.compile(r"[a-z][a-z0-9_-]{0,31}")

@@ -17,22 +17,6 @@ from typing import Self
 from edgora.wire.errors import WireError
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 
-__all__ = [
-    "CHUNK_BYTES",
-    "MAX_CHUNKS",
-    "MAX_CHUNK_BYTES",
-    "MAX_MANIFEST_BYTES",
-    "MAX_RUN_CHUNKS",
-    "MEDIA_TYPE",
-    "Manifest",
-    "chunk_count",
-    "chunk_path",
-    "file_path",
-    "manifest_path",
-    "reuse_chunk_memory",
-    "run_from",
-]
-
 CHUNK_BYTES = 2**20
 """The plaintext in one chunk. Decrypting it takes under a millisecond."""
 _SEAL_BYTES = 12 + 16  # nonce and tag

@@ -13,41 +13,6 @@ from edgora.wire.encoding.large_json import check_json_depth
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import GENERATING_RUNTIME
 
-__all__ = [
-    "BAD_GRAMMAR",
-    "BEGIN_FUEL",
-    "BEYOND_CONTEXT",
-    "FRAME_HEAD",
-    "MAX_PROMPT_LENGTH",
-    "MAX_SEED",
-    "MAX_STOPS",
-    "MAX_STOP_LENGTH",
-    "MAX_TOOLS",
-    "MOST_BYTES_PER_TOKEN",
-    "NAME_LETTERS",
-    "SAMPLE_RATE",
-    "TOOL_NAME",
-    "WINDOW_SAMPLES",
-    "ChatCall",
-    "Ending",
-    "FunctionCall",
-    "GeneratingClass",
-    "Hearing",
-    "LongChatCall",
-    "LongEnding",
-    "LongMessage",
-    "LongSpeechCall",
-    "Message",
-    "Skill",
-    "SpeechCall",
-    "TimedText",
-    "TokenTariff",
-    "Tool",
-    "ending_frame",
-    "parse_object",
-    "text_frame",
-]
-
 Skill = Literal["chat", "transcribe"]
 
 BEGIN_FUEL: Final = 1_000_000

@@ -2,8 +2,6 @@
 
 from typing import Final
 
-__all__ = ["IMPORTS", "PACKAGES"]
-
 PACKAGES: Final = "site-packages"
 """The folder in which a task finds them."""
 IMPORTS: Final = "EDGORA_IMPORTS"

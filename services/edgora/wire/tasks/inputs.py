@@ -19,22 +19,6 @@ import msgspec
 from edgora.wire.encoding.codec import U32, U64, WireStruct, decode, encode
 from edgora.wire.errors import Refused, TooLarge, WireError
 
-__all__ = [
-    "MAX_NAME_BYTES",
-    "MAX_PATHS",
-    "MAX_PATH_BYTES",
-    "NOT_COMPILED",
-    "TEMP_FOLDER",
-    "Extent",
-    "InputFile",
-    "OutputFile",
-    "ProgramInput",
-    "ProgramOutput",
-    "RunLog",
-    "TaskInput",
-    "unpack_input",
-]
-
 MAX_PATHS: Final = 65_536
 """The most files and folders in an input. Every run builds their tree before it starts, and pays no fuel for that."""
 MAX_PATH_BYTES: Final = 4096

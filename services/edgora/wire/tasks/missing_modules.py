@@ -1,7 +1,5 @@
 """The one table of the standard modules that servers lack, for functions and for the gateway's scripts."""
 
-__all__ = ["LEFT_OUT", "ONLY_NATIVE", "ONLY_WINDOWS", "REMOVED"]
-
 
 def _names(text: str) -> frozenset[str]:
     return frozenset(text.split())

@@ -23,19 +23,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.runtimes import ONNX, PAGE, RUNTIMES
 
-__all__ = [
-    "ELEMENT_TYPES",
-    "MAX_RANK",
-    "MAX_TENSORS",
-    "STRING",
-    "ElementType",
-    "ModelCall",
-    "Tensor",
-    "model_pages",
-    "pack_tensors",
-    "unpack_tensors",
-]
-
 MAX_TENSORS: Final = 1024
 MAX_RANK: Final = 32
 

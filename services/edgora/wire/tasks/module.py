@@ -23,21 +23,6 @@ from edgora.wire.tasks.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
 from edgora.wire.units import ModuleDigest
 
 MAX_MODULE, MAX_PAGES = RUNTIMES[CLASSIC].module_bytes, RUNTIMES[CLASSIC].memory_pages
-__all__ = [
-    "ABORT_IMPORT",
-    "MAX_TABLES",
-    "MAX_TABLE_ELEMENTS",
-    "RESERVED_PREFIX",
-    "BadModule",
-    "Form",
-    "ModuleInfo",
-    "Reader",
-    "Section",
-    "inspect",
-    "module_digest",
-    "sections",
-    "strip_custom_sections",
-]
 
 ABORT_IMPORT: Final = ("env", "abort")
 """The function that AssemblyScript modules import in order to abort."""

@@ -6,8 +6,6 @@ Tests compare the lists with the runtime itself.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-__all__ = ["EXPANDED", "IR_VERSION", "LACKED_TYPES", "LAST_OPSET", "OPERATORS", "OPSETS"]
-
 IR_VERSION: Final = 13
 """The newest version of the file format."""
 OPSETS: Final[Mapping[str, int]] = {"": 26, "ai.onnx.ml": 5, "com.microsoft": 1}

@@ -12,18 +12,6 @@ from edgora.wire.encoding.codec import B20, B32, U32, U64, WireStruct, decode, e
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.shares import SharedInput
 
-__all__ = [
-    "MAX_RUNS",
-    "START_FUEL",
-    "ChannelInput",
-    "MeasuredChannelInput",
-    "PackInput",
-    "PackOutput",
-    "PackedRun",
-    "file_keys",
-    "is_pack",
-]
-
 MAX_RUNS: Final = 10_000
 """With this many, even the smallest runs take far longer than the ledger does for their task."""
 START_FUEL: Final = 1_000_000

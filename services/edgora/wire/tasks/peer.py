@@ -13,46 +13,6 @@ import msgspec
 from edgora.wire.encoding.codec import B32, B65, U8, U16, U32, U48
 from edgora.wire.encoding.eip712 import Typed
 
-__all__ = [
-    "CHUNK",
-    "MAX_LOG",
-    "Answer",
-    "Attestation",
-    "CallBack",
-    "CalledBack",
-    "CheckAhead",
-    "Chunk",
-    "Describe",
-    "Description",
-    "Documents",
-    "Download",
-    "GetCalls",
-    "GetDocuments",
-    "GetHistory",
-    "GetInputShared",
-    "GetModule",
-    "GetModuleFor",
-    "GetPrepared",
-    "GetProgress",
-    "GetResult",
-    "History",
-    "HoldAhead",
-    "HoldResult",
-    "HoldWithLog",
-    "InputAnswer",
-    "Kept",
-    "Prepared",
-    "Progress",
-    "PushInput",
-    "Refusal",
-    "Request",
-    "ResultAnswer",
-    "SelfTest",
-    "TestedPart",
-    "Timing",
-    "WantHead",
-]
-
 CHUNK = 1024 * 1024
 """The most bytes of bulk data in one answer or request."""
 MAX_LOG = CHUNK // 2

@@ -10,32 +10,6 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from typing import Final
 
-__all__ = [
-    "CLASSIC",
-    "ENVIRONMENT",
-    "ENVIRONMENT_PREFIX",
-    "GENERATING_MODEL",
-    "GENERATING_RUNTIME",
-    "INSTALLED",
-    "INSTALLED_MODEL",
-    "KINDS",
-    "MARK_BYTES",
-    "MODEL_PREFIX",
-    "MODEL_RUNTIME",
-    "ONNX",
-    "PAGE",
-    "PYTHON",
-    "PYTHON_PAGES",
-    "RUNTIMES",
-    "UNKNOWN",
-    "WASI",
-    "PaidBy",
-    "RuntimeKind",
-    "RuntimeLimits",
-    "host_bytes",
-    "kind_of",
-]
-
 CLASSIC: Final = ""
 """The runtime of offers that name none: standard streams, a frozen clock, small limits. It never changes."""
 WASI: Final = "wasi"

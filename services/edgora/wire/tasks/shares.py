@@ -13,18 +13,6 @@ import msgspec
 from edgora.wire.encoding.codec import B32, U8, U32, U64, WireStruct, decode, encode
 from edgora.wire.errors import WireError
 
-__all__ = [
-    "MAX_SHARES",
-    "SHARE_FUEL",
-    "ShareInput",
-    "ShareOutput",
-    "SharedInput",
-    "index_of",
-    "output_of",
-    "pieces_of",
-    "shares_in",
-]
-
 MAX_SHARES: Final = 32
 """So many runs can start within the processor time that every task has without fuel (`times.BASE_MS`)."""
 SHARE_FUEL: Final = 1

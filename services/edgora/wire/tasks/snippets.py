@@ -12,19 +12,6 @@ import msgspec
 from edgora.wire.encoding.codec import U32, WireStruct
 from edgora.wire.errors import WireError
 
-__all__ = [
-    "HEADER",
-    "ID_BYTES",
-    "MAX_SNIPPETS",
-    "MAX_SNIPPET_BYTES",
-    "Snippet",
-    "SnippetId",
-    "Snippets",
-    "leave_out",
-    "put_back",
-    "snippet_id",
-]
-
 HEADER: Final = "Edgora-Snippets"
 """The header of an upload that lists its snippets."""
 ID_BYTES: Final = 16

@@ -2,8 +2,6 @@
 
 from typing import Final
 
-__all__ = ["IMPLEMENTED_FUNCTIONS", "STUB_FUNCTIONS", "WASI_FUNCTIONS", "WASI_NAMESPACE", "WASI_PARAMETERS"]
-
 WASI_NAMESPACE: Final = "wasi_snapshot_preview1"
 
 # WASI errno values.

@@ -16,8 +16,6 @@ from edgora.allocator.allocd.rest.document import Json, Schemas, request_body
 from edgora.allocator.base import BaseProblem, Score, Solution
 from edgora.allocator.formats.descriptions import field_descriptions
 
-__all__ = ["Catalogue", "ProblemEntry", "SolverEntry", "read_catalogue"]
-
 _log = logging.getLogger(__name__)
 
 

@@ -29,8 +29,6 @@ from edgora.foundation.fsync import sync_directory
 from edgora.foundation.systems import lock_file
 from edgora.wire.errors import Broken, NotFound, Refused, Unavailable
 
-__all__ = ["Folder", "exclusive", "folders"]
-
 _LOG_TAIL_OCTETS = 2_000
 """Number of bytes at the end of the log in which `last_log_line` looks for the last line."""
 

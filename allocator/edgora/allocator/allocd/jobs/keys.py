@@ -16,8 +16,6 @@ from edgora.allocator.formats.files import write_atomically
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
-__all__ = ["KEY_FIELD", "JobDeleted", "JobKeys", "RequestKey"]
-
 _log = logging.getLogger(__name__)
 
 KEY_FIELD = f"header.{KEY_HEADER}"

@@ -32,8 +32,6 @@ from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Refused
 
-__all__ = ["describe_papers", "problems_router"]
-
 
 class ProblemPage(msgspec.Struct, frozen=True):
     items: list[ProblemEntry]

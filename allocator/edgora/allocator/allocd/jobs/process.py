@@ -45,18 +45,6 @@ from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ig
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-__all__ = [
-    "GRACE_S",
-    "JobOutcome",
-    "call_limited",
-    "check_in_child",
-    "field_prefix",
-    "resolve_settings",
-    "run_in_child",
-    "start_child",
-    "validate_request",
-]
-
 T = TypeVar("T")
 GRACE_S = 30.0
 """Seconds that a job gets to stop after it is asked to. Its process then exits by force."""

@@ -50,8 +50,6 @@ from edgora.foundation.timeouts import shielded
 from edgora.wire.errors import Broken, Conflict, EdgoraError, NotFound, Refused, TooMany, Unavailable
 from edgora.wire.problems import problem_from_error
 
-__all__ = ["Jobs", "Limits"]
-
 _log = logging.getLogger(__name__)
 
 _PROGRESS_STEPS = 1_000

@@ -21,8 +21,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.instances import AnyInstance
 from edgora.wire.market.work import GrantsInstance
 
-__all__ = ["EXAMPLE", "RedecideRequest", "redecide"]
-
 _ROUND_S = 1.0
 _PLAN_S = 20.0
 _SLOT = SlotInstance(f"0x{1:040x}", 0.5, SlotObservation(100.0, 0.0, channel_good=True, load_level=0))

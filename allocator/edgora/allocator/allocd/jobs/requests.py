@@ -21,30 +21,6 @@ from edgora.wire.encoding.large_json import LARGE_BYTES, check_count, is_object,
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.rest import Problem
 
-__all__ = [
-    "ENDED",
-    "MAX_REQUEST_OCTETS",
-    "EvaluateJob",
-    "File",
-    "Job",
-    "JobEvent",
-    "JobId",
-    "JobList",
-    "JobPage",
-    "JobRequest",
-    "JobState",
-    "SolveJob",
-    "Step",
-    "TrainJob",
-    "check_id",
-    "label",
-    "read_job",
-    "read_request",
-    "referenced_job_id",
-    "refuse_paths",
-    "to_json_object",
-]
-
 T = TypeVar("T")
 MAX_REQUEST_OCTETS = 16_777_216
 """Maximum size of a request in bytes. The largest instance takes about 10^7 bytes as JSON."""

@@ -13,8 +13,6 @@ from edgora.allocator.allocd.jobs.process import call_limited, start_child
 from edgora.allocator.allocd.jobs.short_work import JOB_FIX, import_solvers
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable
 
-__all__ = ["ShortRunner"]
-
 T = TypeVar("T")
 _MAX_REQUESTS = 8
 _WALL_S = 300.0

@@ -22,8 +22,6 @@ from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.encoding.large_json import members
 from edgora.wire.errors import Refused, TooLarge
 
-__all__ = ["JOB_FIX", "DrawRequest", "ScoreRequest", "SolveRequest", "draw", "import_solvers", "score", "solve"]
-
 T = TypeVar("T")
 JOB_FIX = 'ask for less, or POST it to /jobs with "kind": "solve" and its "problem"'
 _MAX_SOLVE_S = 30.0

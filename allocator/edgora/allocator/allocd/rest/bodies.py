@@ -10,8 +10,6 @@ from starlette.requests import ClientDisconnect
 from edgora.web.problems import SlowBody
 from edgora.wire.errors import Refused, TooLarge
 
-__all__ = ["json_response", "read_body"]
-
 _BODY_S = 60.0
 """How long a body may take to arrive."""
 

@@ -11,8 +11,6 @@ from edgora.web.problems import PROBLEM_JSON, errors
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.rest import Problem
 
-__all__ = ["SCHEMAS", "Json", "Schemas", "build_document", "content", "request_body", "responses"]
-
 Json = dict[str, Any]
 
 

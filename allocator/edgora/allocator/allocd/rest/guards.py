@@ -13,8 +13,6 @@ from edgora.web.problems import problem, problem_response
 from edgora.wire.errors import Refused
 from edgora.wire.urls import is_loopback
 
-__all__ = ["add_guards", "read_access"]
-
 
 def read_access(host: str) -> Access:
     """Return the rules for an allocator that listens on `host`. Raises Refused for a bad origin or token.

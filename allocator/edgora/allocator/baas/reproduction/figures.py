@@ -30,8 +30,6 @@ from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds,
 from edgora.contracts import gas_table
 from edgora.gas.paper_trading import measure_paper_trading
 
-__all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3", "training"]
-
 PAPER_NAMES = {"ga": "GA", "qlearning": "Q-learning", "dqn": "DQN", "ddqn": "double DQN"}
 """Maps the solver name of each of the paper's schemes to its name in the paper."""
 _LEARNERS = {scheme: name for scheme, name in PAPER_NAMES.items() if scheme != "ga"}

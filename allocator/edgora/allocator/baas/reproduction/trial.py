@@ -22,8 +22,6 @@ from edgora.allocator.learn.libraries import Library
 from edgora.allocator.learn.problem import Progress, never_stop
 from edgora.allocator.reproduce.item import Setting, Spread, spread
 
-__all__ = ["COPIES", "PAPER_STEPS", "READINGS", "SMALL_GA", "Outcome", "Protocol", "difference", "run", "sign"]
-
 COPIES = 50
 PAPER_STEPS = 2_000
 """The steps that give the paper's 100,000 samples."""

@@ -13,8 +13,6 @@ from edgora.allocator.dpe import association, daur, fractional
 from edgora.allocator.dpe.model import Model
 from edgora.allocator.reproduce.item import Comparison, Note, Reproduction, Setting
 
-__all__ = ["fig4"]
-
 
 @dataclass(frozen=True, slots=True)
 class Stage:

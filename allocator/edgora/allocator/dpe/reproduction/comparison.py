@@ -49,9 +49,6 @@ from edgora.allocator.reproduce.item import (
 )
 from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, lead, listed
 
-__all__ = ["fig5", "fig6", "fig7"]
-
-
 _VARIANTS: Mapping[str, Mapping[str, object]] = {
     "share free": {},
     "all offload everything": {"phi_min": 1.0},

@@ -12,8 +12,6 @@ import numpy as np
 from edgora.allocator.dpe import Model, draw
 from edgora.allocator.dpe.reproduction.methods import PAPER, run
 
-__all__ = ["INFERRED", "PAPER_RATIO", "Candidate", "candidates", "network"]
-
 INFERRED: Mapping[str, float] = {"kappa_u": 1e-27, "kappa_s": 1e-27, "c": 2e-6}
 """The draw settings of all figures: the best of `candidates`, with c rounded to one digit."""
 PAPER_RATIO = 203.99 / 81.38

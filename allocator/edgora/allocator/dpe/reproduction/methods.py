@@ -19,21 +19,6 @@ from edgora.allocator.goals.measured import cpu_timed
 from edgora.allocator.reproduce.item import Cell
 from edgora.allocator.solvers import Found, Search
 
-__all__ = [
-    "COLUMNS",
-    "LABELS",
-    "METHODS",
-    "PAPER",
-    "SPLITS",
-    "Run",
-    "compare",
-    "compare_papers",
-    "rows",
-    "run",
-    "run_optimum",
-    "warm",
-]
-
 COLUMNS = ("item", "x", "method", "seed", "dpe", "server_part", "cpu_s")
 """The columns of the CSV tables. `item` names the figure or table, and `x` is the value on the horizontal axis."""
 

@@ -38,8 +38,6 @@ from edgora.allocator.reproduce.item import (
 )
 from edgora.allocator.reproduce.verdict import Finding, all_of, assess, exceeds, is_ahead, lead, listed
 
-__all__ = ["fig2", "fig3"]
-
 CAPPED: tuple[Rounding, ...] = ("hungarian", "secondary", "greedy")
 """The roundings that put at most ceil(N/M) users on a server. Without that cap, all three take the largest fraction."""
 _AS_IN_DAUR: tuple[Rounding, ...] = (*CAPPED, "random", "rank1")

@@ -18,8 +18,6 @@ from edgora.allocator.dpe.reproduction.methods import COLUMNS, Run, rows, run, w
 from edgora.allocator.reproduce.item import SIZES, Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
 from edgora.allocator.reproduce.verdict import grade, large_matrix_growth, listed
 
-__all__ = ["table2"]
-
 PAPER_TABLE = {
     (10, 2): (3, 21, 0.19, 0.03, 0.22),
     (20, 3): (2, 25, 13.88, 0.10, 13.98),

@@ -13,8 +13,6 @@ from edgora.allocator.mta.model import Model
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import REJECTED, Table
 
-__all__ = ["Greedy", "GreedyNaive", "RandomFeasible", "RandomNaive"]
-
 
 class RandomNaive(SolverOptions, frozen=True):
     """Assigns each task to a uniformly random server, without checking any constraint."""

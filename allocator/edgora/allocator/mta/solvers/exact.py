@@ -33,8 +33,6 @@ from edgora.allocator.mta.budget import Budget
 from edgora.allocator.solvers import Found, Search, SolverOptions, Status
 from edgora.allocator.table import Plan, Table
 
-__all__ = ["Exact"]
-
 _log = logging.getLogger(__name__)
 
 

@@ -14,8 +14,6 @@ from edgora.allocator.mta.anytime import Anytime, precompile
 from edgora.allocator.solvers import Found, Search
 from edgora.allocator.table import Table
 
-__all__ = ["Priced"]
-
 _REFINE_UNTIL = 0.9
 """Refining the prices ends at this fraction of the whole budget, at the latest."""
 _IMPROVE_UNTIL = 0.4

@@ -35,18 +35,6 @@ from edgora.allocator.mta.model import Model
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 
-__all__ = [
-    "GreedyNoisy",
-    "Learner",
-    "Learning",
-    "Parameters",
-    "QLearning",
-    "QLearningExplore",
-    "QLearningPaper",
-    "precompile",
-    "train",
-]
-
 
 @dataclass(frozen=True)
 class Parameters:

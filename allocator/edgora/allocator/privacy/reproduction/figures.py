@@ -36,8 +36,6 @@ from edgora.allocator.reproduce.verdict import (
     unless_short,
 )
 
-__all__ = ["fig4", "fig5", "fig6", "fig7", "table2", "table3"]
-
 _SCHEMES = ("DRLO", "RLO", "EO", "NO")
 _PAPER_REWARDS = {0.5: "4.5 against 4", 0.8: "5 against 4.3"}
 """The final rewards of DRLO and RLO in the paper, by beta."""

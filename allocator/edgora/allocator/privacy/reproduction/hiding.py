@@ -9,8 +9,6 @@ from edgora.allocator.privacy.trained import load_shipped
 from edgora.allocator.reproduce.item import Comparison, Note, Points, Reproduction, Rows, Setting, plot_lines
 from edgora.allocator.reproduce.verdict import grade
 
-__all__ = ["observer"]
-
 _HIDDEN = 0.52
 """The most right guesses at which a channel counts as hidden."""
 

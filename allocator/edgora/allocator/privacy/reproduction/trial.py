@@ -20,8 +20,6 @@ from edgora.allocator.privacy.policies import Constant, Policy, Table, ValuePoli
 from edgora.allocator.privacy.trained import load
 from edgora.allocator.reproduce.item import Note, Setting
 
-__all__ = ["BY_TEXT", "COST_ONLY", "PAPER_SLOTS", "PRINTED", "READINGS", "Costs", "Learned", "Reading", "Task", "Trial"]
-
 
 class Reading(NamedTuple):
     """One variant of the paper's reward. Only `PRINTED` is the paper's own."""

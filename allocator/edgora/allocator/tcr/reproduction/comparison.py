@@ -42,8 +42,6 @@ from edgora.allocator.tcr.reproduction.methods import (
     warm_up,
 )
 
-__all__ = ["fig3", "fig6", "fig7", "fig8", "fig9"]
-
 
 def fig3(setting: Setting, note: Note) -> Reproduction:  # noqa: ARG001 - the map has no quick mode
     note("tcr.fig3: the map of seed 0")

@@ -27,8 +27,6 @@ from edgora.allocator.tcr.model import Instance
 from edgora.allocator.tcr.powers import Powers
 from edgora.allocator.tcr.reproduction.methods import run, seeds, sized_instance
 
-__all__ = ["fig4", "fig5"]
-
 MAX_SOLVES = 40
 """The maximum number of surrogates that part 2 solves in fig4."""
 PAPER_ITERATIONS = 9

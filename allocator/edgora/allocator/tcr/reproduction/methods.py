@@ -15,27 +15,6 @@ from edgora.allocator.solvers import Found, Search
 from edgora.allocator.tcr import Decision, Instance, draw
 from edgora.allocator.tcr.problem import TCR
 
-__all__ = [
-    "COLUMNS",
-    "LABELS",
-    "METHODS",
-    "PAPER_ORDER",
-    "PROFILES",
-    "READINGS",
-    "Run",
-    "Settings",
-    "compare",
-    "instance",
-    "profiles",
-    "rows",
-    "run",
-    "run_with_bound",
-    "seeds",
-    "sized_instance",
-    "spread",
-    "warm_up",
-]
-
 COLUMNS = ("item", "profile", "x", "method", "seed", "tcr", "T_s", "E_J", "trust", "cost", "bound", "cpu_s", "wall_s")
 
 # DASHF is the paper's algorithm, the four before it are its baselines, and `priced` is our solver.

@@ -13,8 +13,6 @@ from edgora.allocator.reproduce.verdict import grade, large_matrix_growth, liste
 from edgora.allocator.tcr.association import Association, Coefficients, PairResources
 from edgora.allocator.tcr.reproduction.methods import COLUMNS, rows, run, seeds, sized_instance, warm_up
 
-__all__ = ["table2"]
-
 PAPER_TIMES_S = {(10, 2): 3.07, (20, 3): 26.94, (30, 4): 1600.09}
 """The paper's run times in seconds by (users, servers), measured with MOSEK on the authors' machine."""
 SCS_LIMIT_S = 120.0

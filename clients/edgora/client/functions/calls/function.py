@@ -39,8 +39,6 @@ from edgora.wire.tasks.imports import IMPORTS
 from edgora.wire.tasks.runtimes import PYTHON
 from edgora.wire.units import ceil_div
 
-__all__ = ["Function", "runtime_for"]
-
 _PARTS = ("emulation", "errors", "instances", "objects", "pickles", "values")
 _MAX_INLINE_BYTES = 64 * 1024
 """A function that is larger, with its constants, travels as a file: once, and not with each task."""

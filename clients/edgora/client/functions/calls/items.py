@@ -10,8 +10,6 @@ from collections.abc import Sequence
 from edgora.client.files.local import InMemory
 from edgora.client.functions.capture import PROTOCOL
 
-__all__ = ["LargeItem", "named_stream", "pickled", "size_of", "stages_of"]
-
 
 class LargeItem(bytes):
     """An encoded call whose large values travel as files."""

@@ -22,8 +22,6 @@ from edgora.client.raising import add_note, fix_shown
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
 
-__all__ = ["CALL_MARK", "Batch", "Outcome", "RemoteTraceback"]
-
 CALL_MARK = re.compile(rb"\x1d(\d{5})\x1d")
 """On the standard error of a native pack: the place of a call that begins."""
 _ADDRESS = re.compile(r" at 0x[0-9a-f]{6,}")

@@ -14,8 +14,6 @@ from edgora.client.programs.environments import SANDBOX, checked_choice
 from edgora.client.programs.program import checked_acceptance
 from edgora.wire.errors import Refused
 
-__all__ = ["single_call"]
-
 _OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
 """The keywords that `call` takes for itself. One more would no longer reach the functions that get it today."""
 

@@ -18,8 +18,6 @@ from edgora.client.functions.guest.science import LIBRARIES
 from edgora.client.functions.handed import OPTIONS, parts_of
 from edgora.client.functions.opaque import Opaque
 
-__all__ = ["check_estimator", "checked_tree"]
-
 _Fields = Mapping[str, Any]
 _RESPONSES = frozenset(("auto", "drop", "predict", "predict_proba", "predict_log_proba", "decision_function"))
 _WIDTHS = frozenset(("n_outputs_", "n_classes_", "n_trees_per_iteration_"))

@@ -12,15 +12,6 @@ from edgora.client.functions.imports import Mentions
 from edgora.client.functions.reducers import Call
 from edgora.client.programs.findings import Difference
 
-__all__ = [
-    "changed_numpy_settings",
-    "is_generator",
-    "is_rc_params",
-    "library_settings",
-    "plot_settings",
-    "reduce_native",
-]
-
 _OF_THE_SCREEN = ("backend", "interactive", "toolbar", "keymap.", "webagg.", "macosx.", "tk.", "savefig.directory")
 """How the keys of `rcParams` begin that only concern windows."""
 

@@ -9,8 +9,6 @@ from typing import Any
 
 from edgora.client.functions.forms import Allowance, is_library_type, require
 
-__all__ = ["array", "chunks", "is_array", "is_label", "is_metadata", "polars_table", "table"]
-
 _MAKERS = {"fixed_size_binary": "binary", "list": "list_", "fixed_size_list": "list_"} | {
     name: name for name in ("timestamp", "large_list", "decimal32", "decimal64", "decimal128", "decimal256")
 }

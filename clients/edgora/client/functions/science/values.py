@@ -45,8 +45,6 @@ from edgora.client.functions.guest.science import (
 from edgora.client.functions.science import tables
 from edgora.client.functions.science.estimators import checked_tree
 
-__all__ = ["build", "is_shareable", "is_zone"]
-
 _DTYPE = re.compile(r"[<>|](?:[biufcSU]\d{1,8}|[mM]8(?:\[\d{0,6}[a-zA-Z]{1,2}\])?)")
 _PANDAS_TYPE = re.compile(
     r"str|string(\[(python|pyarrow)\])?|boolean|(U?Int|Float)\d\d?|(period|interval|datetime64)\[[\w/,:+ -]{1,64}\]"

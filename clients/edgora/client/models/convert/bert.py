@@ -4,8 +4,6 @@ import numpy as np
 
 from edgora.client.models.convert.graph import FLOAT, INT64, Config, Graph
 
-__all__ = ["bare", "states"]
-
 _TOKENS = ("batch", "tokens")
 _MASKED = -1e9
 """Added to the score of padding. Its share of attention is then exactly 0."""

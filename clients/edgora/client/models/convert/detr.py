@@ -8,8 +8,6 @@ import numpy as np
 from edgora.client.models.convert import resnet
 from edgora.client.models.convert.graph import FLOAT, INT64, Config, Graph
 
-__all__ = ["bare", "detector"]
-
 _BACKBONE = "model.backbone.conv_encoder.model"
 _CORNERS = [[1, 0, 1, 0], [0, 1, 0, 1], [-0.5, 0, 0.5, 0], [0, -0.5, 0, 0.5]]
 """From a box's centre, width and height to its left, top, right and bottom."""

@@ -10,8 +10,6 @@ from edgora.foundation.extras import install_command
 from edgora.outbound.environment import run_child
 from edgora.wire.errors import Refused
 
-__all__ = ["LABELS", "export", "missing_libraries"]
-
 LABELS = "labels.json"
 _BY_HAND = "export it with `optimum-cli export onnx`, and name the folder that this writes"
 

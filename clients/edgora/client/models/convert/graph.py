@@ -13,8 +13,6 @@ from numpy.typing import NDArray
 from onnx import GraphProto, ModelProto, TensorProto, helper, numpy_helper
 from safetensors import safe_open
 
-__all__ = ["FLOAT", "INT64", "Config", "Graph"]
-
 Config = Mapping[str, Any]
 FLOAT, INT64 = TensorProto.FLOAT, TensorProto.INT64
 _OPSET, _IR_VERSION = 17, 8

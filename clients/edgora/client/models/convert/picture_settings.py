@@ -11,8 +11,6 @@ from edgora.client.models.convert.graph import Config
 from edgora.client.models.convert.saved import Saved
 from edgora.foundation.decoding import prepared
 
-__all__ = ["PictureSettings", "classifier_settings", "detector_settings", "labels_of"]
-
 _FILE = "preprocessor_config.json"
 _KNOWN = (
     "image_processor_type feature_extractor_type processor_class size resample do_rescale rescale_factor do_normalize "

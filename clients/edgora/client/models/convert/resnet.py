@@ -5,8 +5,6 @@ from typing import NamedTuple
 
 from edgora.client.models.convert.graph import FLOAT, Config, Graph
 
-__all__ = ["Block", "bare", "classes", "features", "logits"]
-
 _Layer = tuple[str, str]
 """The names of a convolution and of its normalisation."""
 

@@ -7,8 +7,6 @@ from typing import Any, NamedTuple
 
 from edgora.wire.errors import Refused
 
-__all__ = ["CARD_FIX", "Saved"]
-
 CARD_FIX = "prepare the input yourself and use `edge.model`, or make a folder with model.onnx and card.json"
 
 

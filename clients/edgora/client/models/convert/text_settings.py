@@ -11,8 +11,6 @@ from edgora.client.models.convert.saved import Saved
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Refused
 
-__all__ = ["MODULES", "TextSettings", "network_of", "text_settings", "tokenizer_of"]
-
 MODULES = "modules.json"
 _MODEL_FILE, _TOKENIZER_FILE = "config_sentence_transformers.json", "tokenizer_config.json"
 _TOKENIZER_KEYS = (

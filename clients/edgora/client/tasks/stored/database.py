@@ -14,8 +14,6 @@ from edgora.client.files.databases import sqlite_uri
 from edgora.foundation.systems import around_fork, is_on_network, lock_file
 from edgora.wire.errors import NoSpace, Refused
 
-__all__ = ["Database", "DiskFull", "writing"]
-
 _BUSY_S = 60
 _FIXES = {
     sqlite3.SQLITE_FULL: "free some space on its disk",

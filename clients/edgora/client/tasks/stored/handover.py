@@ -19,16 +19,6 @@ from edgora.client.tasks.records import RETENTION_MS
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 
-__all__ = [
-    "RESULTS_KEPT_MS",
-    "UnsavedResults",
-    "forget_results",
-    "is_held",
-    "killed_clients",
-    "orphans",
-    "results_folder",
-]
-
 RESULTS_KEPT_MS = 7 * 86_400_000
 """Results that nobody has taken up for this long are removed."""
 _HELD_MAPS, _HELD_BYTES = 64, 2**30

@@ -7,8 +7,6 @@ from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 from edgora.client.tasks.stored.handover import killed_clients, results_folder
 
-__all__ = ["Leftovers"]
-
 _MARK = msgspec.json.encode(RELEASE).decode().strip("{}")
 """As it stands in a row's remarks."""
 

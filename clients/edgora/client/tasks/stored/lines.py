@@ -14,8 +14,6 @@ from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 from edgora.wire.errors import Refused
 
-__all__ = ["Lines"]
-
 _LINES_AT_ONCE = 5_000
 _COMPARED_BYTES = 4_096
 

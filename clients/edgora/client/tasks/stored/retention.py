@@ -8,8 +8,6 @@ from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 from edgora.client.tasks.stored.handover import results_folder
 
-__all__ = ["forget_some"]
-
 _KEPT_MS = 30 * 86_400_000
 _PAUSE_MS = 60_000
 _LOOKS = 3

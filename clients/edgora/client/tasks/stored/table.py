@@ -9,8 +9,6 @@ from edgora.client.tasks.records import Key, Record, stage_after, unfinished_unt
 from edgora.client.tasks.stored.database import Database
 from edgora.wire.errors import Refused
 
-__all__ = ["newest_first", "prepare", "read", "select", "write"]
-
 _FORMAT = 2
 """A change of `Record` or of `_SCHEMA` is a new format, and needs a step in `prepare`."""
 _KINDS: Mapping[str, type] = {name: get_origin(hint) or hint for name, hint in get_type_hints(Record).items()}

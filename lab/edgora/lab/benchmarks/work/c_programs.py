@@ -10,8 +10,6 @@ from typing import NamedTuple
 
 from edgora.wire.errors import Unavailable
 
-__all__ = ["Compiled", "compile_c"]
-
 _FLAGS = ("-O2", "-s", "-ffp-contract=off")  # a fused multiply-add would round otherwise than the module does
 
 

@@ -33,8 +33,6 @@ from edgora.lab.benchmarks.work.loops import SCRIPT, run_in_sandbox
 from edgora.lab.benchmarks.work.packages import PackageRow
 from edgora.wire.errors import Broken
 
-__all__ = ["CallsResult", "Row", "Sizes", "bench_calls"]
-
 _SCRIPT = f"def trivial(n):\n    return n + 1\n\n{SCRIPT}"
 _DEPOSIT_WEI = 10**18
 _CALIBRATION_ROUNDS = 200_000

@@ -20,8 +20,6 @@ from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, Apart
 from edgora.wire.errors import Broken
 
-__all__ = ["ChannelRow", "channel_rows", "on_ray"]
-
 _DEPOSIT_WEI = 10**18
 _CHANNELS, _PLAIN_CLIENTS = 16, 32
 _CALLS_FOR_EACH = 25

@@ -14,8 +14,6 @@ from PIL import Image, ImageDraw
 from edgora.client import AsyncClient
 from edgora.lab.benchmarks.work.shaped_link import ShapedLink
 
-__all__ = ["COMMUTE", "LINKS", "Leg", "SlowDevice", "commuter", "drawn_commute", "leg_at", "picture"]
-
 P = ParamSpec("P")
 T = TypeVar("T")
 

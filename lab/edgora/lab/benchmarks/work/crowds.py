@@ -24,8 +24,6 @@ from edgora.lab.benchmarks.work.channels import on_ray
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, CrowdSizes, trivial_in
 from edgora.wire.errors import Broken
 
-__all__ = ["CrowdRow", "bench_crowds"]
-
 _SYSTEMS = "edgora", "unchecked", "release", "dask", "ray"
 
 

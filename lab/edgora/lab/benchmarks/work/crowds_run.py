@@ -28,8 +28,6 @@ from edgora.lab.benchmarks.nodes import node_processes, process_cpu_ms
 from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.wire.errors import Broken
 
-__all__ = ["DELAY_MS", "Apart", "CrowdSizes", "started_up", "trivial_in"]
-
 DELAY_MS = 50
 _DEPOSIT_WEI = 10**18
 _DRAWS_S = 0.4

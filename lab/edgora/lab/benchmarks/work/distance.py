@@ -25,8 +25,6 @@ from edgora.foundation.decoding import prepared
 from edgora.lab.benchmarks.work.distant_platform import UserLinks, distant_platform
 from edgora.wire.errors import Broken
 
-__all__ = ["Clients", "DistanceRow", "DistanceSizes", "bench_distance", "measure_clients"]
-
 _NEAR, _NEXT = 2, 1
 """Where the user is, and moves to. Neither is server 0, which leads, has the faucet, and wins ties."""
 _NEAR_FIRST, _NEAR_LAST = (2, 3, 0, 1), (3, 0, 1, 2)

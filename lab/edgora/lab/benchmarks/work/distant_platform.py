@@ -20,8 +20,6 @@ from edgora.deploy.scenario import load
 from edgora.deploy.setup.run_folder import Endpoint, ensure_setup
 from edgora.lab.benchmarks.nodes import node_processes
 
-__all__ = ["ROUND_TRIPS_S", "UserLinks", "distant_platform"]
-
 ROUND_TRIPS_S = 0.005, 0.105, 0.130, 0.155
 """From the user to the near server, and to those that follow it by number."""
 _SERVERS = len(ROUND_TRIPS_S)

@@ -27,8 +27,6 @@ from edgora.lab.benchmarks.nodes import NodeProcesses, process_cpu_ms
 from edgora.lab.benchmarks.work.c_programs import Compiled
 from edgora.wire.errors import Broken
 
-__all__ = ["FileRate", "FileUser", "measure_file", "write_random_file"]
-
 _SAMPLE_S = 0.05
 _BLOCK_BYTES = 2**20
 

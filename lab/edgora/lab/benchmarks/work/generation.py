@@ -30,8 +30,6 @@ from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.wire import rest
 from edgora.wire.errors import Broken, Unavailable
 
-__all__ = ["SENTENCE", "GenerationRow", "bench_generation"]
-
 SENTENCE = Path(__file__).with_name("sentence.ogg")
 """A synthetic voice: "The weather is very nice today. What is the capital of France?" """
 _MESSAGES = [{"role": "user", "content": "Why is the sky blue?"}]

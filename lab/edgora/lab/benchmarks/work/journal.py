@@ -21,8 +21,6 @@ from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.benchmarks.transactions import new_wallets
 
-__all__ = ["JournalCosts", "JournalResult", "bench_journal"]
-
 
 class JournalCosts(msgspec.Struct):
     """Medians of the client's processor time."""

@@ -26,8 +26,6 @@ from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.crowds_run import _platform
 from edgora.wire.errors import Broken
 
-__all__ = ["DataRow", "DataSizes", "bench_data"]
-
 _SCRIPT = """
 import numpy
 from sklearn import datasets, ensemble, model_selection

@@ -25,8 +25,6 @@ from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import Broken
 
-__all__ = ["LayoutRow", "LayoutSizes", "bench_layouts"]
-
 _MESSAGES = 7
 """In a row, for a user beside a backup: to the holders and back, to the primary, a block's three, and the attestation."""
 _NEAR_MS, _FAR_MS = 2, 100

@@ -25,8 +25,6 @@ from edgora.lab.benchmarks.work.crowds_run import _platform, trivial_in
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.environments import FUEL_PER_MS
 
-__all__ = ["LimitRow", "bench_limits"]
-
 _PRICE, _WEI_PER_SECOND = "0.03", 30 * 1000 * FUEL_PER_MS
 _SCRIPT = "import time\n\ndef work(seconds):\n    began = time.time()\n    time.sleep(seconds)\n    return began\n"
 """Sleep is billed like work, and does not depend on the machine's load."""

@@ -24,8 +24,6 @@ from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.shaped_link import ShapedLink
 from edgora.wire.errors import Broken
 
-__all__ = ["LinkRow", "LinkSizes", "bench_link", "measure_plain_http"]
-
 _SCRIPT = """
 def following(x):
     return x + 1

@@ -23,8 +23,6 @@ from edgora.wire.errors import Broken
 from edgora.wire.tasks.runtimes import PYTHON, RUNTIMES
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["SCRIPT", "Loops", "bench_loops", "run_in_sandbox"]
-
 SCRIPT = '''
 def words(rounds):
     """Arithmetic, strings, a dictionary and a sort."""

@@ -40,8 +40,6 @@ from edgora.wire.errors import Broken, Unavailable
 from edgora.wire.tasks.classes import is_class
 from edgora.wire.tasks.runtimes import ONNX
 
-__all__ = ["LINKS", "Bulk", "Link", "ModelsResult", "Row", "bench_models"]
-
 _DEPOSIT_WEI = 10**18
 _TOKENS = 128
 _MOST_WARM_UPS = 15

@@ -21,8 +21,6 @@ from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.benchmarks.work.commutes import COMMUTE, Leg, SlowDevice, commuter, drawn_commute, leg_at, picture
 from edgora.wire.errors import Broken
 
-__all__ = ["OffloadRow", "bench_offload"]
-
 _SCRIPT = """
 def detect(frame, width=200):
     edges = []

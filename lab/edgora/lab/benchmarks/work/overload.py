@@ -28,8 +28,6 @@ from edgora.lab.benchmarks.load_generator import encode_post
 from edgora.lab.benchmarks.work.crowds_run import started_up
 from edgora.wire.errors import Broken
 
-__all__ = ["OverloadRow", "OverloadSizes", "bench_overload"]
-
 _Ask = Callable[[float], Awaitable[int | None]]
 _LEAST_PATIENCE_S, _PATIENCE_ANSWERS = 3, 12
 """A caller waits this long, or as long as the platform needs for so many answers."""

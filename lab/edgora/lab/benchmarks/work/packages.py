@@ -29,8 +29,6 @@ from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.wire.errors import Broken
 
-__all__ = ["PackageRow", "bench_packages"]
-
 _SCRIPT = """
 import numpy
 

@@ -19,8 +19,6 @@ from edgora.lab.benchmarks.work import crowds_run
 from edgora.lab.benchmarks.work.crowds_run import CrowdSizes
 from edgora.wire.errors import Broken
 
-__all__ = ["PairedRow", "bench_paired"]
-
 
 class PairedRow(msgspec.Struct):
     what: str

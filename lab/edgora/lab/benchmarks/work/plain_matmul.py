@@ -9,8 +9,6 @@ from fastapi import FastAPI, Request, Response
 from PIL import Image, ImageFilter
 from pydantic import BaseModel
 
-__all__ = ["app"]
-
 app = FastAPI()
 
 

@@ -39,8 +39,6 @@ from edgora.wire.tasks.inputs import ProgramOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["Latency", "ProgramTimes", "ProgramsResult", "bench_programs"]
-
 _DEPOSIT_WEI = 10**18
 _CALIBRATION_S = 0.2
 """A native run of this length is long enough to scale a program's work from."""

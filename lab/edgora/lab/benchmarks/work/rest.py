@@ -33,8 +33,6 @@ from edgora.lab.benchmarks.work.crowds_run import started_up
 from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Broken
 
-__all__ = ["RestRow", "RestSizes", "bench_rest"]
-
 _PATH = "/v1/run/matmul"
 _POLL_S = 0.5
 _TURNS_WITH_FILES = 3

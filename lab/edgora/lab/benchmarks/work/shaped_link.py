@@ -10,8 +10,6 @@ import httpx2
 from edgora.adapters.links.relay import Direction, LinkRelay
 from edgora.outbound.clients import async_http_client
 
-__all__ = ["ShapedLink"]
-
 _SEGMENT_BYTES = 4096
 _RECEIVE_BUFFER_BYTES = 32 * 1024
 """Loopback's own buffers would take megabytes at once, and hide the link's rate from the sender."""

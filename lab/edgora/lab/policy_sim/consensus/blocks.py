@@ -7,8 +7,6 @@ from typing import NamedTuple
 
 from edgora.wire.ledger.blocks import Tx
 
-__all__ = ["VOTE_BYTES", "Action", "Block", "Transaction"]
-
 Action = Callable[[], object]
 
 VOTE_BYTES = 106

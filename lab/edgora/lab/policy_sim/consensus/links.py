@@ -7,8 +7,6 @@ import numpy as np
 from edgora.deploy.scenario import Scenario
 from edgora.wire.ledger.blocks import quorum
 
-__all__ = ["PRIMARY", "Links"]
-
 PRIMARY = 0
 
 

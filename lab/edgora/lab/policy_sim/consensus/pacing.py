@@ -7,8 +7,6 @@ from itertools import islice
 from edgora.lab.policy_sim.consensus.blocks import Block, Transaction
 from edgora.ledger.config import Params
 
-__all__ = ["Pacing"]
-
 _LATENCY_FACTOR, _MAX_GAP_FACTOR = 4, 4
 _BUSY_TXS, _BUSY_GAPS = 5, 20
 _NEAR_MS, _FAR_MS, _AVERAGED_BLOCKS = 12, 60, 8

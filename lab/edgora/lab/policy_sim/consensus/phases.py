@@ -18,8 +18,6 @@ from edgora.lab.policy_sim.timeline import Timeline
 from edgora.ledger.config import params_of
 from edgora.wire.ledger.blocks import quorum
 
-__all__ = ["Consensus"]
-
 _GOSSIP_GAP_MS = 5
 """A server broadcasts its new transactions at most this often, as in `ledger.agreement.gossip`."""
 

@@ -3,8 +3,6 @@
 from edgora.lab.policy_sim.consensus.blocks import Action
 from edgora.lab.policy_sim.timeline import Timeline
 
-__all__ = ["Processor"]
-
 
 class Processor:
     """`advance` is called in each turn, after its inputs. It and the inputs call `spend` for their work."""

@@ -13,8 +13,6 @@ from edgora.lab.protocol_sim.violation import Violation
 from edgora.ledger.effects import Executed, SnapshotImage
 from edgora.wire.ledger.blocks import Certificate, Phase
 
-__all__ = ["Agreement"]
-
 _ROOT_CHECK_BLOCKS = 40
 """The number of blocks between two recomputations of the state root, which are slow."""
 

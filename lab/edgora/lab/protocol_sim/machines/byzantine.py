@@ -33,8 +33,6 @@ from edgora.wire.ledger.blocks import (
 )
 from edgora.wire.units import Digest
 
-__all__ = ["Byzantine", "Letter"]
-
 Letter = tuple[int, bytes, int]
 """A message to send, as (receiver, encoded message, extra delay in ms)."""
 

@@ -15,8 +15,6 @@ from edgora.ledger.storage.snapshot import decode_snapshot, encode_snapshot
 from edgora.ledger.storage.wal import SEGMENT_OCTETS, LogCursor, scan
 from edgora.wire.ledger import pbft
 
-__all__ = ["Disk"]
-
 _PADDING_OCTETS = 64
 """The number of zero bytes after the content of a segment, as in a preallocated file."""
 

@@ -16,8 +16,6 @@ from edgora.ledger.config import Params
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger import pbft
 
-__all__ = ["EPOCH_MS", "GENESIS_ID", "LEDGER_DOMAIN", "Environment"]
-
 EPOCH_MS = 1_800_000_000_000
 """Unix time of virtual time 0."""
 

@@ -12,8 +12,6 @@ from edgora.ledger.effects import Effects
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import quorum
 
-__all__ = ["FaultInjector"]
-
 
 class FaultInjector:
     def __init__(self, world: Environment) -> None:

@@ -36,8 +36,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.application import Application
 from edgora.wire.ledger.blocks import SignedTx
 
-__all__ = ["Clock", "Host", "Surroundings"]
-
 MAX_BACKLOG = 3_000
 """The maximum number of inputs queued for a paused or busy machine. Further inputs are dropped."""
 _MAX_BATCH = 64

@@ -17,8 +17,6 @@ from edgora.lab.protocol_sim.violation import Violation
 from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Phase
 
-__all__ = ["MessageChecker", "SharedObservations"]
-
 _DurableKey = tuple[object, ...]
 """What a log record makes durable: a label, then the values that identify it. See `_durable_keys`."""
 

@@ -10,8 +10,6 @@ from collections.abc import Callable
 from edgora.lab.protocol_sim.schedules import Schedule
 from edgora.wire.ledger import pbft
 
-__all__ = ["Filter", "Network"]
-
 _LATE_VOTE_MS = (2_000, 5_000)
 """The range of delays for votes that `old_votes_last` holds back. Their view has often ended when they arrive."""
 

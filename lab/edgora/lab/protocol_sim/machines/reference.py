@@ -28,8 +28,6 @@ from edgora.wire.ledger.blocks import (
 )
 from edgora.wire.ledger.members import NextMembers
 
-__all__ = ["Reference", "state_root_of"]
-
 BUCKETS = 4096
 MAX_LANES = 16  # per sender; a lane is a numbered sequence of its transactions
 MAX_TX_OCTETS = 16 * 1024

@@ -19,8 +19,6 @@ from edgora.ledger.effects import ALL, Recv, Send
 from edgora.wire.errors import WireError
 from edgora.wire.ledger import pbft
 
-__all__ = ["Envelope", "Transport", "twin_talks_to"]
-
 
 class Envelope(NamedTuple):
     """The bytes in transit, and the message that they decode to. `message` is None if decoding fails."""

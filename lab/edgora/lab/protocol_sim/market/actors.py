@@ -50,8 +50,6 @@ from edgora.wire.tasks.runtimes import CLASSIC, WASI
 from edgora.wire.units import whole_price
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["Consortium", "DevChain", "Seller", "Ue", "engines_of", "make_ordered_tx"]
-
 _CHAIN_LENGTH = 1024
 """The length of a seller's audit hash chain. It is shorter than in production, to save time."""
 

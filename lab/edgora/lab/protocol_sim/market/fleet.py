@@ -32,8 +32,6 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.tasks.runtimes import CLASSIC, WASI
 
-__all__ = ["Fleet", "program_of"]
-
 _KILLS_PER_S = 0.1
 _RESTART_MS = (300, 1_500, 6_000)
 _FILE_FAULTS = 0.15

@@ -39,8 +39,6 @@ from edgora.wire.market.transactions import (
     TaskState,
 )
 
-__all__ = ["Watch", "check"]
-
 S = TaskState
 _TRANSITIONS: Mapping[TaskState, frozenset[TaskState]] = {
     S.OPEN: frozenset((S.ASSIGNED, S.EXPIRED, S.CANCELLED)),

@@ -41,8 +41,6 @@ from edgora.wire.market.transactions import (
     TaskState,
 )
 
-__all__ = ["MarketLoad", "Order", "head_fact", "result_lane"]
-
 _PRICES = (40, 61, 103, 150, 401)
 """The prices that UEs offer, in gwei/Mfuel."""
 _FUEL_LIMITS = (1_000_000, 20_000_000, 300_000_000)

@@ -19,8 +19,6 @@ from edgora.wire.ledger.blocks import BlockContext, Kind, OrderedTx, max_faulty
 from edgora.wire.market.events import SlowRunJudged, TaskEnded, Verdict
 from edgora.wire.market.transactions import Advert, MarketParams, Offer, ResultHash, SettlementPayload
 
-__all__ = ["SERVERS", "Earnings", "MarketRun"]
-
 SERVERS = 7
 """With seven servers the ledger tolerates f = 2 faulty ones, so a cheater can have an accomplice."""
 TICK_MS = 500

@@ -22,8 +22,6 @@ from edgora.wire.ledger.application import Application, Applied
 from edgora.wire.ledger.blocks import LedgerCode, OrderedTx, Receipt, Tx, max_faulty
 from edgora.wire.market.transactions import MarketParams
 
-__all__ = ["MarketWorldLoad"]
-
 TICK_MS = 100
 """The interval at which the participants poll the market state."""
 

@@ -7,8 +7,6 @@ from edgora.wire.market.times import spent_fuel
 from edgora.wire.market.transactions import STOPPED_CODES, ResultCode
 from edgora.wire.units import ceil_div
 
-__all__ = ["Outcome", "Program"]
-
 
 class Outcome(NamedTuple):
     code: ResultCode

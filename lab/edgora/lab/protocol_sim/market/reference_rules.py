@@ -12,17 +12,6 @@ from edgora.market.machine import Market
 from edgora.market.model.records import Task
 from edgora.wire.market.transactions import LiveServer, LongOffer, Offer, OpenTask, RoundInstance
 
-__all__ = [
-    "evaluate_plan",
-    "fuel_cost",
-    "greedy_value",
-    "max_fuel_cost",
-    "max_gas_cost",
-    "reserve",
-    "run_mib",
-    "shortest_ms",
-]
-
 
 def fuel_cost(offer: Offer, fuel: int) -> int:
     """The wei for this much fuel. 1 gwei per Mfuel is 1000 wei per fuel. A long offer pays for whole thousands."""

@@ -14,8 +14,6 @@ from edgora.market.mining import grants, reputation
 from edgora.market.model.work_records import Miner
 from edgora.wire.market.work import PPM, WorkParams
 
-__all__ = ["CONDUCTS", "Conduct", "ConductResult", "simulate_conducts"]
-
 SERVERS = 4
 DESIRED_MS = 5_000
 """The latency that a UE desires for each task."""

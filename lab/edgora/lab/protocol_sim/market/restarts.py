@@ -8,8 +8,6 @@ from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.ledger.application import Applied
 from edgora.wire.ledger.blocks import BlockContext, OrderedTx
 
-__all__ = ["ComparedMarket"]
-
 
 class ComparedMarket(Market):
     """A market whose every block is also executed by a new one that was restored from its snapshot."""

@@ -30,8 +30,6 @@ from edgora.wire.market.transactions import (
 )
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["TIME_STRATEGIES", "TimeStrategy", "compare_time_strategies"]
-
 _SPEED = 3 * 10**9
 _FINE_ASK, _FINE_PRICE = 20, 24
 _COST_PER_MS = _SPEED * _FINE_PRICE // 1000 // 16

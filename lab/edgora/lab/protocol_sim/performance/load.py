@@ -34,8 +34,6 @@ from edgora.wire.market.transactions import MarketParams
 from edgora.wire.units import Millis
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["PerformanceLoad", "PerformanceSettings"]
-
 _DEPOSIT_WEI = 10**18
 """The initial deposit of each phone, in wei."""
 _SETTLEMENT_MS = 2_000

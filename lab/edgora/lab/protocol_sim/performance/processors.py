@@ -10,8 +10,6 @@ from typing import Protocol
 
 import msgspec
 
-__all__ = ["CorePool", "CpuCosts", "CpuMeter", "MeteredProcess"]
-
 Job = Callable[[], int]
 """A function that performs some work and returns its simulated CPU time in microseconds."""
 

@@ -17,8 +17,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Kind
 from edgora.wire.market.transactions import ResultHash
 
-__all__ = ["TimedHost"]
-
 _MAX_TURN_INPUTS = 64
 """The maximum number of inputs in one turn."""
 _SIGNED_MESSAGES = (pbft.PrePrepare, pbft.Prepare, pbft.Commit, pbft.CheckpointVote, pbft.ViewChange, pbft.NewView)

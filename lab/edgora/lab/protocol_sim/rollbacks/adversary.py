@@ -25,8 +25,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Kind, Phase, SignedTx, Tx, Vote
 from edgora.wire.ledger.members import Handover, Member, Return, epoch_hash
 
-__all__ = ["Adversary"]
-
 _TICK_MS = 300
 _SILENCE_MS = 1_700
 

@@ -8,8 +8,6 @@ from edgora.lab.protocol_sim.rollbacks.plans import Way
 from edgora.ledger.effects import DurableState, Effects, Input, VotingStatus
 from edgora.wire.ledger import pbft
 
-__all__ = ["Marks", "RestorableHost", "own_signature"]
-
 
 def own_signature(message: pbft.Message) -> bytes | None:
     """Return the sender's signature, if the message is of a kind that can become evidence."""

@@ -13,8 +13,6 @@ from edgora.ledger.progress.status import ReplicaStatus
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.ledger.restarts import Ticket
 
-__all__ = ["Contract", "Operators"]
-
 _TICK_MS = 250
 _PATIENCE_MS = 2_500
 """How long operators watch a ledger stand still before they make a ticket, or the next one."""

@@ -8,8 +8,6 @@ from msgspec.structs import replace
 
 from edgora.lab.protocol_sim.schedules import Schedule
 
-__all__ = ["KINDS", "TRICKS", "Blow", "Plan", "Replacement", "Way", "draw_plan"]
-
 Way = Literal["crash", "import", "marked_keys", "keys", "copy"]
 """What a node starts from: its own disk, a declared archive, its keys with or without the file `voted`, or a plain copy."""
 

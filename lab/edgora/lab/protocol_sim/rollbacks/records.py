@@ -12,8 +12,6 @@ from edgora.wire.ledger import pbft
 from edgora.wire.ledger.blocks import Block, Certificate, Header, Kind, Phase
 from edgora.wire.ledger.restarts import is_restart
 
-__all__ = ["COUNTER", "BatchingApp", "BlockRecord", "Blocks", "Signatures", "signed_item"]
-
 COUNTER = b"operations"
 _OPERATIONS_PER_BATCH = 5
 

@@ -33,8 +33,6 @@ from edgora.wire.ledger.blocks import Header, Kind, SignedTx, Tx, max_faulty, qu
 from edgora.wire.ledger.members import Member, NextMembers
 from edgora.wire.ledger.restarts import Ticket, is_restart
 
-__all__ = ["RollbackWorld"]
-
 _BACKUP_MS = 150
 _RECOVERY_MS = 60_000
 _SEARCH_MS = 2_000

@@ -16,8 +16,6 @@ from edgora.wire.ledger.application import Applied, Outcome
 from edgora.wire.ledger.blocks import BlockContext, Kind, LedgerCode, OrderedTx
 from edgora.wire.units import Millis
 
-__all__ = ["LIMIT", "OVER_LIMIT", "AlarmRang", "CounterAction", "CounterApp", "CounterOp"]
-
 LIMIT = 1_000_000
 """The maximum value of a counter. An addition that would exceed it is refused."""
 

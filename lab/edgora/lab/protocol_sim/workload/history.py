@@ -24,8 +24,6 @@ from edgora.wire.encoding.hashing import merkle_path
 from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import Certificate, Header, Receipt, ReceiptProof, SignedTx, TxProof
 
-__all__ = ["Operation", "check_history", "check_proofs", "receipt_proof", "tx_proof"]
-
 
 @dataclass(slots=True, eq=False)
 class Operation:

@@ -12,8 +12,6 @@ from edgora.lab.protocol_sim.workload.load import Load
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.ledger.pbft import Evidence
 
-__all__ = ["check_caps", "check_drained", "check_message_count", "check_progress", "check_same_view", "check_takeover"]
-
 NEW_BLOCKS = 5
 PROGRESS_TIMEOUTS = 20
 """P5 requires NEW_BLOCKS more blocks within PROGRESS_TIMEOUTS times T."""

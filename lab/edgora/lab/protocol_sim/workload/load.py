@@ -22,8 +22,6 @@ from edgora.wire.ledger.application import Application, Applied
 from edgora.wire.ledger.blocks import Kind, LedgerCode, OrderedTx, Receipt, SignedTx, Tx, Upgrade
 from edgora.wire.ledger.members import NextMembers
 
-__all__ = ["CounterLoad", "Load"]
-
 RETRY_MS = 1_500
 """The time that a client waits for an answer before it resends a transaction."""
 MAX_IN_FLIGHT = 3

@@ -14,8 +14,6 @@ from edgora.lab.protocol_sim.violation import Violation
 from edgora.lab.protocol_sim.workload.load import Load
 from edgora.wire.ledger.members import MIN_MEMBERS, Member, NextMembers
 
-__all__ = ["Membership"]
-
 CHANGE_TIMEOUTS = 40
 """Once all faults have healed, a change must take effect within this many view timeouts."""
 

@@ -6,8 +6,6 @@ import struct
 import time
 from collections.abc import Sequence
 
-__all__ = ["Channel"]
-
 _HEAD_BYTES = 8
 _JOINED_BYTES = 2**16
 """A shorter message is sent in one piece with its length, because each piece wakes the other side."""

@@ -12,8 +12,6 @@ import msgspec
 from edgora.compute.runtimes.children.channel import Channel
 from edgora.wire.errors import Unavailable
 
-__all__ = ["TIMEOUT_S", "ChildProcess"]
-
 TIMEOUT_S: Final = 60
 """How long a child may take for a message that is due, and to die."""
 _EXIT_S: Final = 2

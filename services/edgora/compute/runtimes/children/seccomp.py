@@ -14,22 +14,6 @@ from collections.abc import Iterable
 
 from .system import call
 
-__all__ = [
-    "ALLOW",
-    "ASK",
-    "REFUSE",
-    "SKIP",
-    "Rule",
-    "fail",
-    "forbid_new_privileges",
-    "install",
-    "install_asking",
-    "is_supported",
-    "number_of",
-    "on_argument",
-    "on_calls",
-]
-
 _ARCHITECTURES = {"x86_64": 0xC000003E, "aarch64": 0xC00000B7}
 """The kernel's AUDIT_ARCH_ values. A filter must check it, because each has its own numbers for system calls."""
 # fmt: off

@@ -13,16 +13,6 @@ import sys
 from contextlib import suppress
 from functools import cache
 
-__all__ = [
-    "be_killed_first",
-    "call",
-    "forbid_core_dumps",
-    "memory_file",
-    "open_process",
-    "signal_process",
-    "yield_to_node",
-]
-
 # From linux/memfd.h and asm/unistd.h. These two system calls have one number on x86-64 and ARM64.
 _CLOSE_ON_EXEC, _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 1, 424, 434
 

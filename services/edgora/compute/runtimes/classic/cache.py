@@ -27,8 +27,6 @@ from edgora.wire.errors import WireError
 from edgora.wire.tasks.module import BadModule
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["Artifact", "ArtifactCache", "evict_files"]
-
 _REFUSALS: Final = 1024
 """The number of bad modules whose error is cached."""
 _CHECKSUM_BYTES: Final = 32

@@ -20,8 +20,6 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule
 from edgora.wire.units import Millis
 
-__all__ = ["compile_bounded"]
-
 _EXIT_INVALID = 3
 """The child's exit code for an invalid module."""
 _EXIT_NO_MEMORY = 4

@@ -22,21 +22,6 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import TooLarge
 from edgora.wire.tasks.module import BadModule
 
-__all__ = [
-    "ENGINE",
-    "METERING",
-    "SETTINGS",
-    "STACK_OCTETS",
-    "TARGET",
-    "TARGET_NAME",
-    "assemble",
-    "compile_module",
-    "configure",
-    "first_line",
-    "new_engine",
-    "validate",
-]
-
 STACK_OCTETS: Final = 512 * 1024
 """The maximum WASM stack size in bytes. It is far below the stack size of a Python thread."""
 _MAX_WAT_CHARACTERS: Final = 4 * MAX_MODULE

@@ -21,8 +21,6 @@ from edgora.wire.tasks.module import BadModule, Form, ModuleInfo, inspect, modul
 from edgora.wire.tasks.runtimes import CLASSIC
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["ClassicRuntime"]
-
 _LONG_FUEL: Final = 2 * 10**9
 """A kernel's fuel limit is close to what it uses, and this much takes some tenths of a second."""
 

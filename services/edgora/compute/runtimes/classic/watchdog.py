@@ -15,8 +15,6 @@ import wasmtime
 
 from edgora.compute.run_clock import watched_run_time
 
-__all__ = ["EngineTimeout", "interrupt_after"]
-
 
 class EngineTimeout:
     """A pending timeout for one engine. `cancel` clears its engine, so that nothing is interrupted."""

@@ -14,8 +14,6 @@ from edgora.compute.runtimes.environments.messages import size_of
 from edgora.compute.runtimes.environments.sleep import processor_ns
 from edgora.compute.runtimes.environments.threads import Activity, activities_of, states_of
 
-__all__ = ["stack_if_blocked"]
-
 _POLLS, _POLL_S = 400, 0.005
 """A busy server may take seconds to let a process run."""
 _WAKING_NS: Final = 20_000_000

@@ -43,8 +43,6 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import STACK_HEADING
 
-__all__ = ["Child"]
-
 _LOOK_US: Final = 20_000
 _RECOUNT_US: Final = 500_000
 """Files are counted when they could exceed a limit, and this often anyway: another task may have freed as much."""

@@ -28,8 +28,6 @@ from edgora.outbound.environment import child_environment, run_child
 from edgora.wire.errors import NotFound, Refused, Unavailable
 from edgora.wire.tasks.environments import SCIENCE
 
-__all__ = ["EnvironmentFolder"]
-
 _NAME: Final = "environments"
 _EXTENDED: Final = "science-plus"
 _PIP_OPTIONS: Final = (

@@ -12,8 +12,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import DIGEST_LENGTH, NAME, SCIENCE, Environment
 from edgora.wire.tasks.runtimes import RUNTIMES
 
-__all__ = ["FIRST_SCIENCE", "SHIPPED", "Lock", "read_lock"]
-
 FIRST_SCIENCE: Final = "science-1"
 SHIPPED: Final = (SCIENCE, FIRST_SCIENCE)
 """The locks that come with Edgora, newest first. Each is a version of the environment `science`."""

@@ -8,8 +8,6 @@ import re
 from pathlib import Path
 from typing import Final
 
-__all__ = ["MemoryMeter"]
-
 _PAGES: Final = re.compile(rb"^(?:RssAnon|VmSwap|HugetlbPages):\s+(\d+)", re.MULTILINE)
 _TABLES: Final = re.compile(rb"^VmPTE:\s+(\d+)", re.MULTILINE)
 """Scattered pages take twice their own size in page tables."""

@@ -19,24 +19,6 @@ from edgora.foundation.decoding import prepared
 from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.environments import Environment
 
-__all__ = [
-    "MAX_MESSAGE_BYTES",
-    "Call",
-    "End",
-    "Files",
-    "Hello",
-    "Report",
-    "Start",
-    "content_of",
-    "empty",
-    "memory_file",
-    "receive",
-    "report",
-    "send",
-    "size_of",
-    "tail_of",
-]
-
 MAX_MESSAGE_BYTES: Final = 2**16
 _TAIL_BYTES: Final = 2**14
 

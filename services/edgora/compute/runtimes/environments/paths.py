@@ -16,8 +16,6 @@ from edgora.compute.runtimes.children.seccomp import number_of
 from edgora.compute.runtimes.children.system import call
 from edgora.compute.runtimes.environments.guest.places import PATH_CALLS
 
-__all__ = ["Made", "make_in_folder"]
-
 _PATH_BYTES: Final = 4096
 _FILLED_BYTES: Final = {"x86_64": {"s": 144, "x": 256}, "aarch64": {"s": 128, "x": 256}}
 """The sizes of `struct stat` and `struct statx`."""

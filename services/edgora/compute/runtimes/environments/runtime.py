@@ -51,8 +51,6 @@ from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["EnvironmentRuntime", "greet", "try_out"]
-
 _NO_MODULE: Final = module_digest(b"")
 _NO_TRACE: Final = bytes(32)
 """Native memory does not repeat, so this only says that the program has ended."""

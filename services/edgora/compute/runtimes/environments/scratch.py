@@ -17,8 +17,6 @@ from edgora.foundation.systems import lock_file
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.inputs import TEMP_FOLDER, OutputFile
 
-__all__ = ["ENTRY_BYTES", "Scratch", "ScratchSpace", "Turnover"]
-
 ENTRY_BYTES: Final = 4096
 """What a file or folder counts beside its content."""
 _MEMORY: Final = Path("/dev/shm")  # noqa: S108 - in a private folder

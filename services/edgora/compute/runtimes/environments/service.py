@@ -28,8 +28,6 @@ from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.transactions import ResultCode
 
-__all__ = ["Service"]
-
 
 class Service:
     """Serves in threads of its own until it is closed. Its user and its group may connect. Raises Unavailable."""

@@ -6,8 +6,6 @@ from contextlib import contextmanager
 
 from edgora.compute.runtimes.environments.threads import of_each_thread, states_of
 
-__all__ = ["SleepMeter", "WatchMeter", "processor_ns"]
-
 _CREDIT_NS = 20_000_000
 _EXCUSED_SHARE = 10
 """Watching is free for at most one part in so many of the time, whatever work a task makes for the service."""

@@ -13,8 +13,6 @@ from edgora.compute.runtimes.children.seccomp import number_of
 from edgora.compute.runtimes.environments.guest.places import THREAD_BYTES, most_threads
 from edgora.compute.runtimes.environments.paths import make_in_folder
 
-__all__ = ["Activity", "Gate", "activities_of", "of_each_thread", "states_of", "threads_of"]
-
 Activity = Literal["runs", "waits", "waits with timeout", "other"]
 """A thread waits if it needs another to wake it. To sleep for a set time is "other"."""
 

@@ -16,8 +16,6 @@ from edgora.compute.runtimes.environments.guest import confinement, pools
 from edgora.compute.runtimes.environments.messages import memory_file, tail_of
 from edgora.wire.errors import Unavailable
 
-__all__ = ["Warm", "require_confinement"]
-
 _REVISION: Final = 4
 """Raise it with any change to the output of a run. Servers of two releases are then in two classes."""
 _START: Final = (

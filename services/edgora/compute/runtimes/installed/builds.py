@@ -11,8 +11,6 @@ from edgora.compute.runtimes.wasi.engine import engine_id
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["Build", "NpmPackage", "Recipe", "Wheel", "preferred_build"]
-
 _LABEL: Final = re.compile(r"revision ([0-9]{1,9}) 0x([0-9a-f]{64}) of ([0-9]{1,10}) bytes")
 
 

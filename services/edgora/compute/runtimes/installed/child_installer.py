@@ -13,8 +13,6 @@ from edgora.compute.runtimes.children.channel import Channel
 from edgora.compute.runtimes.children.process import ChildProcess
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["ChildInstaller"]
-
 _STEP_TIMEOUT_S: Final = 2 * 3600
 _MAX_MESSAGE_BYTES: Final = 2**20
 

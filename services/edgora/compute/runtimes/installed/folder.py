@@ -21,8 +21,6 @@ from edgora.foundation.systems import user_cache
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, module_digest
 
-__all__ = ["RuntimeFolder"]
-
 _CODE_BYTES: Final = 2**29
 """Room for the machine code of about ten builds."""
 

@@ -12,8 +12,6 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.module import BadModule, ModuleInfo, module_digest
 from edgora.wire.units import ModuleDigest
 
-__all__ = ["BuildsInUse", "InstalledRuntime"]
-
 _NO_MODULE: Final = module_digest(b"")
 
 

@@ -22,8 +22,6 @@ from edgora.compute.stop import Stop
 from edgora.outbound.environment import child_environment, run_child
 from edgora.wire.errors import Refused, Unavailable
 
-__all__ = ["install", "keep_packages"]
-
 _PIP_OPTIONS: Final = (
     "--quiet --no-input --no-deps --disable-pip-version-check --only-binary :all: --retries 1 --timeout 10"
 )

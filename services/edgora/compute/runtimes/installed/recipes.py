@@ -5,6 +5,4 @@ from edgora.compute.runtimes.installed.onnx.build import RECIPE as ONNX_RECIPE
 from edgora.compute.runtimes.installed.python.build import RECIPE as PYTHON_RECIPE
 from edgora.wire.tasks.runtimes import ONNX, PYTHON
 
-__all__ = ["RECIPES"]
-
 RECIPES: dict[str, Recipe] = {PYTHON: PYTHON_RECIPE, ONNX: ONNX_RECIPE}

@@ -24,8 +24,6 @@ from edgora.wire.tasks.models import ModelCall
 from edgora.wire.tasks.runtimes import ONNX
 from edgora.wire.units import Fuel, ModuleDigest
 
-__all__ = ["OnnxRuntime"]
-
 _SESSION: Final = "edgora.compute.runtimes.onnx.session"
 _LOAD_FUEL, _LOAD_FUEL_PER_BYTE = 10**10, 200
 """The most that loading may take: several times what large models need."""

@@ -39,8 +39,6 @@ from edgora.wire.tasks.models import (
 )
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["infer", "load"]
-
 _U32: Final = 2**32 - 1
 _ALL_OPTIMISATIONS, _ONLY_FATAL_LOGS, _ON_THE_CPU = 99, 4, 1
 _READ_WEIGHTS: Final = 1078380

@@ -10,8 +10,6 @@ from typing import Final
 from edgora.compute.runtimes.children import seccomp
 from edgora.wire.errors import Unavailable
 
-__all__ = ["forbid_all_but_computing", "forbid_network", "require_support"]
-
 _COMPUTING: Final = """
     read write recvfrom sendto mmap munmap mremap brk madvise futex sched_yield clock_gettime getpid gettid
     rt_sigprocmask rt_sigreturn exit exit_group

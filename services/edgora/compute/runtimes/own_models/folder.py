@@ -19,19 +19,6 @@ from edgora.wire.market.terms import MAX_RUNTIMES
 from edgora.wire.tasks.classes import ModelClass, Tariff
 from edgora.wire.tasks.generation import GeneratingClass, Skill, TokenTariff
 
-__all__ = [
-    "CARD_FILE",
-    "FILES",
-    "GRAPH_FILE",
-    "MAX_MODELS",
-    "AnyCard",
-    "Card",
-    "GeneratingCard",
-    "Input",
-    "ModelFolder",
-    "read_card",
-]
-
 CARD_FILE: Final = "card.json"
 FILES: Final = "files"
 GRAPH_FILE: Final = f"{FILES}/edgora.onnx"

@@ -11,8 +11,6 @@ from onnx import GraphProto, ModelProto, NodeProto, TensorProto, helper
 from edgora.compute.runtimes.own_models.folder import Input
 from edgora.wire.errors import Refused
 
-__all__ = ["Graph", "ValueShapes", "weight_locations"]
-
 ValueShapes = Mapping[str, Sequence[int]]
 """The shape of every value of a graph in one run."""
 

@@ -23,8 +23,6 @@ from edgora.wire.errors import Refused, TooLarge, Unavailable
 from edgora.wire.market.terms import MAX_NAME_LENGTH
 from edgora.wire.tasks.classes import MARK_BYTES, ModelClass, model_digest
 
-__all__ = ["admit", "install", "require_place", "staged"]
-
 _MAX_GRAPH_BYTES: Final = 2**31 - 2**24
 """Protocol buffers end at 2 GiB. Larger models have external weights."""
 

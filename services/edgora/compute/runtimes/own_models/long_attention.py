@@ -13,8 +13,6 @@ import numpy as np
 from edgora.compute.runtimes.own_models.folder import Input
 from edgora.compute.runtimes.own_models.session import Session, trial_inputs
 
-__all__ = ["long_attention_digest"]
-
 _WIDTH, _NEW, _POSITIONS = 128, 8, 4_100
 """More positions than the block for a cache of 16 MiB has."""
 _CONTRIBUTED: Final = "com.microsoft"

@@ -7,8 +7,6 @@ import msgspec
 from edgora.compute.runtimes.children.channel import Channel
 from edgora.foundation.decoding import prepared
 
-__all__ = ["CACHE_S", "Answer", "GenerationRequest", "Ready", "Request", "receive", "send"]
-
 T = TypeVar("T")
 CACHE_S: Final = 600
 """How long a worker keeps a conversation that is not continued."""

@@ -30,8 +30,6 @@ from edgora.foundation.extras import install_command
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.times import LONG_MS
 
-__all__ = ["Pool", "Worker", "require_native"]
-
 _POLL_INTERVAL_S: Final = 0.02
 """How often a waiting thread looks at its clocks and its Stop. An answer wakes it at once."""
 _START_CPU_MS: Final = 600_000

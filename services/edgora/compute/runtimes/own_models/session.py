@@ -16,17 +16,6 @@ from numpy.typing import NDArray
 
 from edgora.compute.runtimes.own_models.folder import Input
 
-__all__ = [
-    "Array",
-    "RunFailed",
-    "Session",
-    "aligned",
-    "library_errors",
-    "return_free_memory",
-    "trial_inputs",
-    "version",
-]
-
 Array = NDArray[Any]
 _ALIGNMENT: Final = 64
 _MAX_TRIAL_NUMBERS: Final = 2**26

@@ -18,8 +18,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.classes import Axis, Formula, Tariff, Term
 from edgora.wire.units import ceil_div
 
-__all__ = ["Fit", "fit"]
-
 # Chosen so that a second of a native run costs about as much as a second of ordinary code in the sandbox.
 _PRODUCTS_PER_FUEL: Final = 8
 _WRITTEN_FUEL: Final = 1

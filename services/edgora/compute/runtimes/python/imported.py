@@ -9,8 +9,6 @@ from edgora.compute.runtimes.wasi.execution import Code, WasiRun, Watch, execute
 from edgora.compute.runtimes.wasi.image import Image
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["go_on", "take"]
-
 
 def take(
     code: Code, plaintext: bytes, sources: Sequence[Readable], limits: Limits, watch: Watch, file: int

@@ -32,8 +32,6 @@ from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.tasks.runtimes import PAGE, PYTHON
 from edgora.wire.units import Fuel, Millis, ModuleDigest, Octets
 
-__all__ = ["PythonRuntime"]
-
 _RUNS: Final = f"{__package__}.imported"
 _DAY_S: Final = 86_400
 _MOST_RECORDS: Final = 256

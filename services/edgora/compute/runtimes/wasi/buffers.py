@@ -11,8 +11,6 @@ table, breaks the cycle.
 import struct
 from typing import Final
 
-__all__ = ["BUFFERED_FDS", "BUFFER_BYTES", "COPIER", "FORWARDER", "MODULES", "Buffers"]
-
 BUFFERED_FDS: Final = 16
 BUFFER_BYTES: Final = 131_072
 

@@ -28,8 +28,6 @@ from edgora.foundation.systems import lock_file
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.tasks.module import BadModule
 
-__all__ = ["CodeCache", "exclusive", "load"]
-
 _LOADED: Final = 64
 """How many modules stay mapped. Each holds a file descriptor."""
 _REFUSALS: Final = 1024

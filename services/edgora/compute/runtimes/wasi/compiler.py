@@ -31,8 +31,6 @@ from edgora.wire.tasks.inputs import NOT_COMPILED
 from edgora.wire.tasks.module import BadModule, inspect
 from edgora.wire.tasks.runtimes import WASI
 
-__all__ = ["LARGE_MODULE_BYTES", "PORTABLE_MARK", "OverLimits", "compile_here", "compile_in_child", "is_intact"]
-
 LARGE_MODULE_BYTES: Final = 2**19
 """A module of this size compiles for a second or more."""
 PORTABLE_MARK: Final = "-portable"

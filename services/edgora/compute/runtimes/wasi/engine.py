@@ -32,8 +32,6 @@ from edgora.compute.runtimes.classic.engine import (
 from edgora.compute.runtimes.wasi import buffers, costs
 from edgora.wire.tasks.module import BadModule
 
-__all__ = ["COUNTED_STACK_BYTES", "engine_id", "nan_results", "new_engine", "portable_id", "shared_engine", "validate"]
-
 _STACK_BYTES: Final = 8 * 2**20
 """The stack that a program gets on Linux."""
 COUNTED_STACK_BYTES: Final = 2 * _STACK_BYTES

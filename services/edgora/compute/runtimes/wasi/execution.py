@@ -57,7 +57,6 @@ from edgora.wire.units import Fuel, Millis
 if TYPE_CHECKING:
     from edgora.compute.runtimes.wasi.image import Image
 
-__all__ = ["OWN_CALL", "Code", "Ending", "WasiRun", "Watch", "execute"]
 
 Watch = Callable[[int, int], bool]
 """Is told the fuel and the processor time in ms at each checkpoint, and returns whether the run is to be cancelled."""

@@ -13,8 +13,6 @@ from edgora.compute.runtimes.wasi import costs
 from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.inputs import MAX_NAME_BYTES, MAX_PATH_BYTES, TEMP_FOLDER, Extent, InputFile
 
-__all__ = ["BLOCK_BYTES", "Account", "CallFailed", "Errno", "File", "FileSystem", "Folder", "Link", "Node", "Place"]
-
 BLOCK_BYTES: Final = 2**20
 """Input files are read in aligned blocks of the size of the chunks in which they are encrypted."""
 _CACHED_BLOCKS: Final = 16

@@ -35,8 +35,6 @@ from edgora.compute.runtimes.wasi.file_system import (
 )
 from edgora.wire.tasks.inputs import MAX_PATH_BYTES, ProgramInput, TaskInput
 
-__all__ = ["KEEPS_BUFFERS", "Exited", "Host", "OutputTooLong"]
-
 KEEPS_BUFFERS: Final = frozenset(("fd_read", "fd_write", "clock_time_get", "random_get", "sched_yield"))
 """The functions that may be called while buffers are open. Before any other, call `Host.close_buffers`."""
 

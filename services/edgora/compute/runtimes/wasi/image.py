@@ -17,8 +17,6 @@ import msgspec
 from edgora.foundation.decoding import prepared
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["Image"]
-
 _STEP: Final = 16 * PAGE
 """Memory is kept or left out in pieces of this size, which bounds the number of mappings."""
 _ZEROS: Final = bytes(_STEP)

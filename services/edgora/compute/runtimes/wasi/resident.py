@@ -17,8 +17,6 @@ from edgora.wire.market.transactions import ResultCode
 from edgora.wire.tasks.inputs import ProgramInput, RunLog, TaskInput
 from edgora.wire.units import Fuel, Millis
 
-__all__ = ["Caller", "ResidentRun"]
-
 _STDIN, _STDOUT = 0, 1
 
 

@@ -24,8 +24,6 @@ from edgora.wire.tasks.module import BadModule, ModuleInfo, inspect, module_dige
 from edgora.wire.tasks.runtimes import WASI
 from edgora.wire.units import Millis, ModuleDigest
 
-__all__ = ["WasiRuntime"]
-
 _SHORT_CPU_MS: Final = 30
 _SHORT_WALL_MS: Final = 200
 """A run that is slow for its processor time is waiting for the GIL."""

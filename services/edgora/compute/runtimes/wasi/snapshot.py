@@ -16,8 +16,6 @@ from edgora.wire.tasks.module import inspect
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["compile_quickly", "run_once"]
-
 _MOST: Final = RUNTIMES[WASI]
 _LIMITS: Final = Limits(Fuel(_MOST.fuel), _MOST.memory_pages, Octets(_MOST.output_bytes), Millis(MAX_WALL_MS))
 

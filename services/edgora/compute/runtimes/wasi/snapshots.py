@@ -21,8 +21,6 @@ from edgora.wire.errors import Unavailable
 from edgora.wire.tasks.inputs import ProgramInput
 from edgora.wire.units import Millis
 
-__all__ = ["Snapshot", "Snapshots", "snapshot_key", "sources_of", "until"]
-
 _MOST_BYTES: Final = 4 * 2**30
 _MOST_SNAPSHOTS: Final = 64
 """Each holds a file descriptor."""

@@ -15,8 +15,6 @@ import wasmtime
 from edgora.compute.runtimes.classic.engine import assemble
 from edgora.compute.runtimes.wasi.engine import shared_engine
 
-__all__ = ["measure_speed"]
-
 _MULTIPLY_ADD: Final = """(f64.store offset={0} (local.get $at) (f64.add (f64.load offset={0} (local.get $at))
   (f64.mul (f64.load offset=2048 (i32.add (local.get $at) (i32.const {0}))) (f64.const 3))))"""
 _LOOPS: Final = f"""(module (memory 1)

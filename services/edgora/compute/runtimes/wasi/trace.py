@@ -20,8 +20,6 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from edgora.wire.tasks.runtimes import PAGE
 
-__all__ = ["trace"]
-
 _UNTRACED_TAIL: Final = 16
 """A write that crosses the end of memory traps, but some processors perform part of it first."""
 _PIECE: Final = 2**20

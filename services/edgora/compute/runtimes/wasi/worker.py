@@ -37,8 +37,6 @@ from edgora.compute.stop import Stop, Stopped
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import Unavailable
 
-__all__ = ["Entry", "has_idle_worker", "open_in_worker", "run_in_worker"]
-
 _REPORT_S: Final = 0.05
 _GRACE_S: Final = 20
 """How long a worker may go on after its run should have ended: for the last slice, the trace and the output."""

@@ -3,8 +3,6 @@
 from starlette.middleware.gzip import GZipMiddleware
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-__all__ = ["CompressionMiddleware"]
-
 _PATHS = ("/v1/info", "/v1/servers", "/v1/state/")
 """They are public, and none is asked for with each task, which would pay for the compression in time."""
 

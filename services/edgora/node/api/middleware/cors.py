@@ -11,8 +11,6 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from edgora.wire.rest.cors import is_ue_write_path
 
-__all__ = ["CorsMiddleware"]
-
 _PREFLIGHT_MAX_AGE_S = 600
 """Seconds for which a browser may cache a preflight response."""
 

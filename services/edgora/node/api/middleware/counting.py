@@ -4,8 +4,6 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from edgora.telemetry.costs import Traffic
 
-__all__ = ["CountingMiddleware"]
-
 
 def _size(message: Message) -> int:
     return len(message.get("body") or message.get("bytes") or message.get("text") or "")

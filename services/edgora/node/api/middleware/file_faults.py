@@ -9,8 +9,6 @@ from edgora.ports.faults import Lie
 from edgora.web.problems import error_response
 from edgora.wire.errors import Conflict, NoSpace
 
-__all__ = ["FileFaults"]
-
 _CHUNK_PATH = re.compile("/v1/files/[^/]+/chunks/([0-9]{1,9})")
 _CHUNKS_THAT_FIT = 2
 """A full disk takes the first chunks of a file, so that the refusal comes in mid-upload."""

@@ -29,8 +29,6 @@ from edgora.web.problems import SlowBody, problem, problem_response
 from edgora.wire.encoding.large_json import LARGE_BYTES, check_count
 from edgora.wire.errors import Refused, TooLarge, TooMany
 
-__all__ = ["BodyRule", "TrafficLimits"]
-
 BASE_TIMEOUT_S = 30.0
 """How long the transfer of a request body or a large response may stand still."""
 REQUEST_OCTETS = 16 * 1024

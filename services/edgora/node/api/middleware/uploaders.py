@@ -19,8 +19,6 @@ from edgora.node.view.follower import Follower
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.market.transactions import Upload
 
-__all__ = ["UPLOADER_PARAMETERS", "UploadAuthenticator", "Uploader", "uploader_of"]
-
 _UPLOAD_PATH = re.compile("/v1/(?:inputs|modules|files)/0x([0-9a-f]{64})")
 _HASH, _SIGNATURE = re.compile("0x[0-9a-f]{64}"), re.compile("0x[0-9a-f]{130}")
 _SCOPE_KEY = "edgora.uploader"

@@ -28,8 +28,6 @@ from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
 from edgora.wire.tasks.snippets import HEADER
 
-__all__ = ["WASM_CONTENT", "WASM_MEDIA_TYPE", "router"]
-
 WASM_MEDIA_TYPE = "application/wasm"
 _BINARY = {"schema": {"type": "string", "format": "binary"}}
 _BYTES_CONTENT = {"application/octet-stream": _BINARY}  # generators of clients know no other type of raw bytes

@@ -17,8 +17,6 @@ from edgora.wire.market.channels import Greeting
 from edgora.wire.market.transactions import TaskState
 from edgora.wire.tasks.snippets import ID_BYTES, MAX_SNIPPETS
 
-__all__ = ["router"]
-
 _ASSIGNMENT_S = 2.0
 """How long a handshake waits for the pack to open. Until it is accepted, a stranger can send nothing."""
 _LAST_ANSWERS_S = 5.0

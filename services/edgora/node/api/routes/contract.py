@@ -13,8 +13,6 @@ from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis, RegionGenesis
 
-__all__ = ["router"]
-
 
 def router(genesis: Genesis, proofs: Proofs, creation: CreationSearch | None = None) -> APIRouter:
     routes = lazy_router(prefix="/v1")

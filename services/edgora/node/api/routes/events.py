@@ -12,8 +12,6 @@ from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.serving.stream import EventStreams
 from edgora.web.events import MAX_EVENT_ID, SSE_MEDIA_TYPE, resume_from
 
-__all__ = ["EVENT_STREAM", "event_stream", "router"]
-
 EVENT_STREAM: dict[int | str, dict[str, Any]] = {
     200: {
         "description": "id: event id; event: its type; data: an Event in JSON",

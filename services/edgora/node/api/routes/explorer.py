@@ -20,8 +20,6 @@ from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import NotFound
 
-__all__ = ["router"]
-
 
 def router(member: Member, queries: Queries, receipts: Receipts, contract: ContractUse) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["market"])

@@ -17,8 +17,6 @@ from edgora.web.problems import errors
 from edgora.wire.rest.files import StoredFile
 from edgora.wire.tasks.files import MAX_CHUNKS, MAX_RUN_CHUNKS, MEDIA_TYPE, Manifest
 
-__all__ = ["router"]
-
 _CONTENT = {MEDIA_TYPE: {"schema": {"type": "string", "format": "binary"}}}
 _BODY: dict[str, Any] = {"requestBody": {"required": True, "content": _CONTENT}}
 _BYTES: dict[int | str, dict[str, Any]] = {200: {"description": "the bytes", "content": _CONTENT}}

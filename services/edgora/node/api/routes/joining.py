@@ -15,8 +15,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import NotFound
 from edgora.wire.market.transactions import MAX_SERVERS
 
-__all__ = ["router"]
-
 
 def router(member: Member, consensus: Consensus, settings: NodeSettings) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["operations"])

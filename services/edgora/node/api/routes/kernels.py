@@ -12,8 +12,6 @@ from edgora.web.parameters import Cursor, OptionalLimit
 from edgora.web.problems import errors
 from edgora.wire import rest
 
-__all__ = ["router"]
-
 
 def router() -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["kernels"])

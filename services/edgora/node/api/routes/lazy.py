@@ -9,8 +9,6 @@ from starlette.routing import compile_path
 
 from edgora.web.known_query import refuse_unknown_query
 
-__all__ = ["LazyRoute", "lazy_router"]
-
 
 class LazyRoute(APIRoute):
     """A route that has only what the search for a route reads, until anything else of it is read."""

@@ -29,8 +29,6 @@ from edgora.wire.ledger.members import Handover, members_hash
 from edgora.wire.ledger.pbft import Offence
 from edgora.wire.units import Digest
 
-__all__ = ["router"]
-
 MAX_HEADERS = 256
 StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="key of the state tree, 0x-hex")]
 

@@ -8,8 +8,6 @@ from fastapi import APIRouter, Query, Response
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.wire.rest.files import LinkProbe
 
-__all__ = ["router"]
-
 _Path = Annotated[str, Query(max_length=256, description="the path of a PUT that is under way, without its query")]
 
 

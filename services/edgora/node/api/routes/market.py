@@ -42,8 +42,6 @@ from edgora.wire.tasks.classes import ModelClass
 from edgora.wire.tasks.runtimes import INSTALLED, RUNTIMES, kind_of
 from edgora.wire.versions import NEWEST_VERSION
 
-__all__ = ["router"]
-
 ServerId = Annotated[int, Path(ge=0, le=65_535)]
 
 

@@ -15,8 +15,6 @@ from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import Forbidden, NotFound
 
-__all__ = ["lie_router", "router", "tolerance_router"]
-
 _METRICS_MEDIA_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 _OrderId = Annotated[str, Query(max_length=64, description="Any random text. An order with the same id is paid once.")]

@@ -13,8 +13,6 @@ from edgora.web.problems import errors
 from edgora.wire import rest
 from edgora.wire.errors import NotFound
 
-__all__ = ["router"]
-
 
 def router(log: DecisionLog, *, development: bool) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["market"])

@@ -36,8 +36,6 @@ from edgora.wire import rest
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import TaskState
 
-__all__ = ["progress_router", "router"]
-
 
 def progress_router(member: Member, progresses: Progresses) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["tasks"])

@@ -27,8 +27,6 @@ from edgora.wire.encoding.codec import decode
 from edgora.wire.errors import EdgoraError, TooLarge, WireError
 from edgora.wire.ledger.blocks import SignedTx
 
-__all__ = ["MAX_TXS", "PostTx", "PostTxs", "router"]
-
 MAX_TXS = 256
 """The maximum number of transactions in one request."""
 _BINARY_TYPES = frozenset(("application/msgpack", "application/x-msgpack", "application/octet-stream"))

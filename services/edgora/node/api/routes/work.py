@@ -20,8 +20,6 @@ from edgora.wire import rest
 from edgora.wire.market.transactions import Reason
 from edgora.wire.market.work import PPM
 
-__all__ = ["router"]
-
 
 def router(member: Member) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["market"])

@@ -33,8 +33,6 @@ from edgora.wire.ledger.blocks import SignedTx
 from edgora.wire.ledger.members import Handover
 from edgora.wire.ledger.restarts import Ticket
 
-__all__ = ["SocketConsensus"]
-
 _log = logging.getLogger(__name__)
 
 _MAX_FRAME_TXS = 256

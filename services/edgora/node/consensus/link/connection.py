@@ -14,8 +14,6 @@ from edgora.foundation.decoding import prepared
 from edgora.node.consensus.link.frames import Answer, Asked, Message, Question, Serve, Stored, read_frame, write_frame
 from edgora.wire.errors import EdgoraError, Unavailable
 
-__all__ = ["Connection", "socket_address"]
-
 _log = logging.getLogger(__name__)
 
 _MAX_PATH_OCTETS = 100

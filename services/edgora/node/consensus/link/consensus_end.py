@@ -26,8 +26,6 @@ from edgora.node.consensus.link.frames import (
 from edgora.ports.consensus import Consensus, Restartable
 from edgora.wire.errors import Refused, Unavailable, WireError
 
-__all__ = ["ConsensusSocket"]
-
 _log = logging.getLogger(__name__)
 
 _API_TIMEOUT_MS = 60_000

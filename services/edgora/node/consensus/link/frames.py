@@ -16,24 +16,6 @@ from edgora.wire.errors import WireError
 from edgora.wire.ledger.blocks import SignedTx
 from edgora.wire.ledger.restarts import Ticket
 
-__all__ = [
-    "Answer",
-    "AskHandover",
-    "AskPhases",
-    "AskStatus",
-    "Asked",
-    "Call",
-    "Message",
-    "Question",
-    "Serve",
-    "StoreHistory",
-    "Stored",
-    "Submit",
-    "TakeTicket",
-    "read_frame",
-    "write_frame",
-]
-
 _MAX_FRAME_OCTETS = 8 * 2**20
 
 

@@ -21,8 +21,6 @@ from edgora.wire.market.channels import ANSWER_CODES, Called, CallsRecord, Trans
 from edgora.wire.market.transactions import SEALED_CODES, STOPPED_CODES, ResultCode
 from edgora.wire.tasks.packs import ChannelInput
 
-__all__ = ["PackAudit"]
-
 
 class PackAudit(AuditControl):
     def __init__(self, duty: AuditDuty, member: Member, bulk: Bulk, runner: TaskRunner) -> None:

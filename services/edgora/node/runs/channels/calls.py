@@ -16,8 +16,6 @@ from edgora.wire.tasks.packs import START_FUEL
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Fuel, Millis, Octets
 
-__all__ = ["PackRun"]
-
 
 class PackRun:
     """`job` is the task's: it has the limits that all calls share."""

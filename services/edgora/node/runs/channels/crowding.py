@@ -15,8 +15,6 @@ from edgora.wire.market.channels import BEAT_MS
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.times import HAND_BACK_MS, LONG_MS, OPEN_MS, long_sharers
 
-__all__ = ["Crowding"]
-
 _IDLE_MS = 1_500
 """A pack is idle after so long without a call, and stays open at least so long. Its user needs time for the first."""
 _WAITED_MS = 300

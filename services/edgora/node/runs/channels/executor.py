@@ -51,8 +51,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import ChannelInput, MeasuredChannelInput
 from edgora.wire.tasks.snippets import put_back
 
-__all__ = ["OpenPack"]
-
 _PIECE_BYTES = 2**16
 """A browser hears nothing of a message before its end, and would take a long one on a slow link for silence."""
 _MAX_WAITING_LOGS = 256

@@ -13,8 +13,6 @@ from ...children.seccomp import ALLOW, ASK, REFUSE, SKIP, fail, on_argument, on_
 from ...children.system import call  # noqa: TID252
 from .places import CONTROL, PATH_CALLS, QUESTIONS
 
-__all__ = ["confine", "lack"]
-
 _ALLOWED = """
     read write readv writev pread64 pwrite64 lseek close open openat stat lstat fstat newfstatat statx access faccessat
     faccessat2 readlink readlinkat getdents64 getcwd chdir fchdir mkdir mkdirat rmdir unlink unlinkat rename renameat

@@ -22,8 +22,6 @@ from typing import Any
 
 from .places import PACKAGES, ROOT
 
-__all__ = ["enter", "prepare"]
-
 _CLOCKS = ("time", "monotonic", "perf_counter", "process_time", "thread_time")
 _WITH_A_PATH = "access chdir listdir lstat mkdir open remove rmdir scandir stat unlink"
 _TICKS_PER_S = 2**20

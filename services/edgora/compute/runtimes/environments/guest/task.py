@@ -18,8 +18,6 @@ from typing import Any
 from . import pools, surroundings
 from .places import ANSWERED, COMMAND, CONTROL, LOG_BYTES, OUT_OF_MEMORY, PIECE, ROOT, SHOW_STACK
 
-__all__ = ["run"]
-
 _YEAR_2000_MS = 946_684_800_000
 """Where the sandbox's clock starts too."""
 

@@ -20,8 +20,6 @@ from edgora.compute.runtimes.installed.python.sources import WHEELS, extract
 from edgora.compute.runtimes.wasi.snapshot import compile_quickly, run_once
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 
-__all__ = ["RECIPE"]
-
 _REVISION: Final = 1
 """Increase it in each release that changes the build: a consortium moves only to a higher one."""
 _STACK_BYTES: Final = 3 * 2**20

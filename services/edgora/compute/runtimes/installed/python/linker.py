@@ -18,8 +18,6 @@ from edgora.wire.tasks.module import BadModule, Reader, Section, sections
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.tasks.wasi import WASI_FUNCTIONS, WASI_NAMESPACE
 
-__all__ = ["Linked", "link"]
-
 _FUNCTION, _TABLE, _MEMORY, _GLOBAL = range(4)  # kinds of import and export
 _BR_TABLE, _CALL, _CALL_INDIRECT, _GLOBAL_GET, _GLOBAL_SET, _I32_CONST = 0x0E, 0x10, 0x11, 0x23, 0x24, 0x41
 _END: Final = b"\x0b"

@@ -14,8 +14,6 @@ from typing import Final, NamedTuple
 
 from edgora.compute.runtimes.installed.builds import Wheel
 
-__all__ = ["WHEELS", "Parts", "extract"]
-
 _PLATFORM: Final = "manylinux_2_28_x86_64"
 WHEELS: Final = (
     Wheel("componentize-py", "0.25.1", _PLATFORM, "8623cd8cab8453cb0cd8bf03f3c7103420d06f2f3d360186a280a70a1ca5e89f"),

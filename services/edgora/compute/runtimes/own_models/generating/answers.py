@@ -14,8 +14,6 @@ from edgora.compute.runtimes.own_models.generating.sampling import Sampler
 from edgora.compute.runtimes.own_models.session import Array
 from edgora.wire.tasks.generation import FunctionCall, LongChatCall
 
-__all__ = ["AnswerWriter"]
-
 _CALL: Final = re.compile(r'\{"name": "([^"]+)", "arguments": (.*)\}', re.DOTALL)
 
 

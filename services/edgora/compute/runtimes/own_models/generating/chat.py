@@ -27,8 +27,6 @@ from edgora.wire.tasks.generation import (
     TokenTariff,
 )
 
-__all__ = ["ChatModel"]
-
 _ANY_CALL: Final = either(ChatCall, LongChatCall)
 
 

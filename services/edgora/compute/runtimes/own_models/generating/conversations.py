@@ -15,8 +15,6 @@ from edgora.compute.runtimes.own_models.messages import CACHE_S
 from edgora.compute.runtimes.own_models.session import Array
 from edgora.wire.tasks.generation import TokenTariff
 
-__all__ = ["PROMPT_STEP", "Conversation", "ConversationCache"]
-
 PROMPT_STEP: Final = 64
 """So many tokens of a prompt are read at once. That bounds a step's memory, and the time until a run can stop."""
 _MIN_CAPACITY: Final = 2_048

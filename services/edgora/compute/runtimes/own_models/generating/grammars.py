@@ -17,8 +17,6 @@ from edgora.compute.runtimes.own_models.session import Array
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import BAD_GRAMMAR, Tool, parse_object
 
-__all__ = ["Grammar", "GrammarCompiler"]
-
 _LAYOUT: Final = {"whitespace_flexible": False, "item_separator": ", ", "key_separator": ": "}
 """A small model that may write white space can do so without end."""
 _MAX_LEXER_STATES: Final = 30_000

@@ -19,8 +19,6 @@ from edgora.compute.runtimes.own_models.installer import admit, require_place, s
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import NAME_LETTERS, Skill, TokenTariff
 
-__all__ = ["install_generating"]
-
 _AUDIO_POSITIONS: Final = 1_500
 _MULTILINGUAL_TOKENS: Final = 51_865
 _BASE_BYTES: Final = 2**27

@@ -12,8 +12,6 @@ import numpy as np
 from edgora.compute.runtimes.own_models.session import Array
 from edgora.wire.tasks.generation import Ending
 
-__all__ = ["CONFIG_FILE", "SOURCE_TOKENIZER_FILE", "LoadedModel", "PreparedCall", "Step", "Steps", "take"]
-
 CONFIG_FILE: Final = "genai_config.json"
 SOURCE_TOKENIZER_FILE: Final = "source_tokenizer.json"
 """The model's own tokenizer.json. The builder writes another, which can lack rules such as that for digits."""

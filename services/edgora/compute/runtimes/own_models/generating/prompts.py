@@ -15,8 +15,6 @@ from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.generation import LongChatCall, LongMessage, Tool, parse_object
 
-__all__ = ["CALL_OPENING", "PromptEncoder"]
-
 CALL_OPENING: Final = "<tool_call>"
 """In the templates of Hermes, Qwen and others, a call of a tool is JSON that follows this text."""
 _CONTROL_MARK: Final = "\0"

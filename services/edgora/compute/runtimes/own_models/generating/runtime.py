@@ -24,8 +24,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.runtimes import PAGE
 from edgora.wire.units import Fuel, Millis, ModuleDigest
 
-__all__ = ["GeneratingRuntime"]
-
 _LAST_STEP_MS: Final = 3_000
 """A halted worker may use this much processor time to end its step. Then it is killed, and must load the model anew."""
 

@@ -14,8 +14,6 @@ from numpy.random import RandomState
 
 from edgora.compute.runtimes.own_models.session import Array
 
-__all__ = ["Sampler"]
-
 _TOP_K: Final = 50
 _RANDOM: Final = RandomState()
 """C++'s mt19937. A confined process cannot make another, because numpy first asks the system for entropy."""

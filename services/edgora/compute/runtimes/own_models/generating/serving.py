@@ -22,8 +22,6 @@ from edgora.wire.errors import Refused, WireError
 from edgora.wire.tasks.classes import MARK_BYTES
 from edgora.wire.tasks.generation import BEGIN_FUEL, ending_frame, text_frame
 
-__all__ = ["GeneratingModel"]
-
 _REVISION: Final = 2
 """Raise it with any change to the steps, output, fuel or trace of a run."""
 _TRIAL_STEPS: Final = 6

@@ -29,8 +29,6 @@ from edgora.wire.tasks.generation import (
     TokenTariff,
 )
 
-__all__ = ["SpeechModel", "as_wav"]
-
 _NO_SPEECH, _UNSURE = math.log(0.6), -1.0
 """A window is silent if the model says so with this log probability, and those of its text are below that on average."""
 _TICK_MS, _LATEST_START_TICKS, _WINDOW_TICKS = 20, 50, 1_500
