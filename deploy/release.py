@@ -47,8 +47,7 @@ def extract_last_commit(folder: Path) -> int:
     if changed := run("git", "status", "--porcelain", cwd=ROOT):
         print(f"not in the release, because not committed:\n{changed}", file=sys.stderr)
     run("git", "archive", "--output", folder / "commit.tar", "HEAD", cwd=ROOT)
-    (folder / "edgora").mkdir()
-    run("tar", "-xf", folder / "commit.tar", "--no-same-owner", cwd=folder / "edgora")  # tarfile filters since 3.11.4
+    shutil.unpack_archive(folder / "commit.tar", folder / "edgora")
     return int(run("git", "log", "-1", "--format=%ct", cwd=ROOT))
 
 

@@ -31,5 +31,5 @@ def widened(old: str, new: str) -> str:
     lines = new.splitlines()
     for number, line in enumerate(lines):
         if line.startswith("|") and (alike := earlier[_shape(line)]):
-            lines[number] = f"| {' | '.join(map(_range, _cells(alike.pop(0)), _cells(line)))} |"
+            lines[number] = f"| {' | '.join(map(_range, _cells(alike.pop(0)), _cells(line), strict=True))} |"
     return "\n".join(lines)

@@ -510,10 +510,6 @@ def class_section(kind: type, heading: str = "##") -> Iterator[str]:
 
 def format_type(hint: object) -> str:
     text = hint if isinstance(hint, str) else inspect.formatannotation(hint)
-    text = text.replace("~", "")  # the mark of a type variable
-    # Before Python 3.14, a union with a Literal is spelt out.
-    text = re.sub(r"Optional\[(Literal\[[^]]*\])\]", r"\1 | None", text)
-    text = re.sub(r"Union\[(\w+|Literal\[[^]]*\]), (\w+|Literal\[[^]]*\])\]", r"\1 | \2", text)
     return re.sub(r"\b(?:[a-z_]\w*\.)+(?=[A-Za-z])", "", text)
 
 

@@ -63,7 +63,7 @@ def _running(kind: str, request: pytest.FixtureRequest) -> Iterator["Platform"]:
 
 
 @pytest.hookimpl(hookwrapper=True)  # the form that old versions of pytest can load, too
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, object]:
     """The report of a failed test shows the processes' logs, which are deleted with the platform."""
     yield
     if platform := getattr(item, "funcargs", {}).get("edgora_processes"):

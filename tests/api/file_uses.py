@@ -106,6 +106,6 @@ def perform(steps):
         try:
             way(path, f"step {len(failures)}\n")
             failures.append(False)
-        except (OSError, ValueError, zipfile.BadZipFile):
+        except OSError, ValueError, zipfile.BadZipFile:
             failures.append(True)
     return failures

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import docker
 import httpx2
@@ -29,8 +29,6 @@ from edgora.client.keys.trust import unhex
 from edgora.wire import rest
 from support.checks.first_curl import OWN_PAGE
 from support.platforms.waiting import eventually
-
-T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parents[2]
 NODES = range(4)
@@ -59,7 +57,7 @@ def engine_answers() -> bool:
     try:
         docker_client().ping()
         subprocess.run(["docker", "compose", "version"], check=True, capture_output=True, timeout=_ENDLESS_S)
-    except (OSError, subprocess.SubprocessError, docker.errors.DockerException):
+    except OSError, subprocess.SubprocessError, docker.errors.DockerException:
         return False
     return True
 
@@ -252,7 +250,7 @@ class Stack:
         urls = [self.urls[(first + step) % len(self.urls)] for step in NODES]
         return AsyncClient(urls, wallet, genesis_id=self.genesis_id)
 
-    async def get(self, node: int, path: str, kind: type[T]) -> T:
+    async def get[T](self, node: int, path: str, kind: type[T]) -> T:
         """A resource of one node and no other."""
         async with httpx2.AsyncClient(timeout=60.0) as http:
             reply = await http.get(self.urls[node] + path)
@@ -272,7 +270,7 @@ class Stack:
         """How far a node has committed; -1 while it does not answer."""
         try:
             return (await self.get(node, "/v1/status", rest.Status)).committed_height
-        except (httpx2.HTTPError, AssertionError):
+        except httpx2.HTTPError, AssertionError:
             return -1
 
     async def primary(self) -> int:

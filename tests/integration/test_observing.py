@@ -14,7 +14,7 @@ import termios
 from dataclasses import dataclass
 from itertools import pairwise, takewhile
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
@@ -32,7 +32,6 @@ from support.platforms.embedded import Embedded, spin
 from support.platforms.waiting import until
 from support.samples.live_policies import AWAITED_ROUNDS
 
-T = TypeVar("T")
 PATIENT = ("--timeout", "120")
 """Four nodes share one interpreter here, and a busy machine is no dead node."""
 SLACK_MS = 50
@@ -229,7 +228,7 @@ def top(*arguments: str, code: int = 0) -> Any:
 def test_top_says_what_rest_says(platform: Embedded, traced: Traced) -> None:
     """The platform moves on between two questions: what only grows is between its value before and its value after."""
 
-    def ask(path: str, kind: type[T]) -> T:
+    def ask[T](path: str, kind: type[T]) -> T:
         return msgspec.json.decode(platform.get(path, 1).content, type=kind)
 
     before, servers = ask("/v1/status", rest.Status), ask("/v1/servers", rest.ServerList)

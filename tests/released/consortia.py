@@ -25,7 +25,6 @@ class Stored(NamedTuple):
     def unpack(self, home: Path) -> Path:
         """Return the run folder. The UE's files are beside it."""
         with tarfile.open(Path(__file__).with_name(f"consortium_{self.release}.tar.xz")) as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
             archive.extractall(home)
         return home / "run"
 

@@ -21,6 +21,5 @@ WRITTEN_MS = {
 def unpack(release: str, home: Path) -> Path:
     """Return `home`, which then has the folders `gateway` and `allocator`."""
     with tarfile.open(Path(__file__).with_name(f"jobs_{release}.tar.xz")) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # since Python 3.11.4
         archive.extractall(home)
     return home

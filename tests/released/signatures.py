@@ -72,7 +72,7 @@ def _parameters(owner, name):
         return None
     try:
         parameters = list(inspect.signature(found).parameters.values())
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     takes_self = inspect.isclass(owner) and inspect.isfunction(inspect.getattr_static(owner, name, None))
     return parameters[1:] if takes_self and parameters and parameters[0].kind in POSITIONAL else parameters

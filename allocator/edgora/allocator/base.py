@@ -4,7 +4,7 @@ import math
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 import msgspec
 import numpy as np
@@ -22,9 +22,6 @@ from edgora.wire.errors import EdgoraError, Refused
 
 __all__ = ["BaseProblem", "Found", "LiveRound", "Score", "Search", "Solution", "SolverOptions", "StrictStruct"]
 
-SettingsT = TypeVar("SettingsT", bound=msgspec.Struct)
-InstanceT = TypeVar("InstanceT", bound=msgspec.Struct)
-PlanT = TypeVar("PlanT")
 
 _TOLERANCE = 1e-9
 """What rounding may explain: a slack so far below 0, or a claim that is wrong by this share."""
@@ -37,7 +34,7 @@ class Solution(claims.Solution[str], frozen=True, kw_only=True):
     """The decisions, as the problem's `plan_type`."""
 
 
-class BaseProblem(ABC, Generic[SettingsT, InstanceT, PlanT]):
+class BaseProblem[SettingsT: msgspec.Struct, InstanceT: msgspec.Struct, PlanT](ABC):
     """The base class of a paper's problem. Its type arguments are its `settings_type`, `instance_type` and `plan_type`.
 
     A subclass sets all fields, and defines `generate`, `slack`, `objective` and `trivial_plan`. It inherits all

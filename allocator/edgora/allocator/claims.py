@@ -5,7 +5,7 @@ A paper is the package for one research paper's allocation problem. A score is t
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 import msgspec
 from numpy.typing import NDArray
@@ -14,12 +14,8 @@ from edgora.allocator.formats.arrays import NotNegative, Seed
 from edgora.allocator.formats.files import write_json
 from edgora.allocator.solvers import Found
 
-PaperName = TypeVar("PaperName")
 
-
-class Solution(
-    msgspec.Struct, Generic[PaperName], frozen=True, forbid_unknown_fields=True, omit_defaults=True, kw_only=True
-):
+class Solution[PaperName](msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, kw_only=True):
     """The fields of every solution's JSON document. A paper adds its plan and any further claims."""
 
     problem: PaperName

@@ -20,12 +20,9 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from edgora.foundation.systems import lock_file
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _COMPILING_S = 120
 """A process that takes longer for one function is not waited for."""
@@ -40,7 +37,7 @@ COMPILED = _numba is not None and not _numba.config.DISABLE_JIT
 """Whether `@compiled` functions run as machine code: numba is installed, and NUMBA_DISABLE_JIT is not set."""
 
 
-def compiled(kernel: Callable[P, T]) -> Callable[P, T]:
+def compiled[**P, T](kernel: Callable[P, T]) -> Callable[P, T]:
     """Return the function `kernel` wrapped so that its first call compiles it. Without numba, return it unchanged."""
     if not COMPILED:
         return kernel

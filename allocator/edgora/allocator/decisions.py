@@ -5,7 +5,7 @@ An instance has N users and M servers. `assoc`, the association, holds the index
 
 import math
 from dataclasses import dataclass, replace
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import numpy as np
 
@@ -14,8 +14,6 @@ from edgora.allocator.formats.arrays import Floats, Ints, read_decision
 from edgora.allocator.formats.files import read_checked
 from edgora.allocator.solvers import Found, PaperProblem, Search, plan_and_bound
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 
 class Solver(solvers.Solver, Protocol):
@@ -65,7 +63,7 @@ class DecisionProblem(PaperProblem):
         return replace(answer, plan=plan) if isinstance(answer, Found) else Found(plan, bound)
 
 
-def read_solution(data: bytes, kind: type[T], what: str, decision: type[Any], instance: Any) -> T:
+def read_solution[T](data: bytes, kind: type[T], what: str, decision: type[Any], instance: Any) -> T:
     """Parse a solution. Raises Refused for an unknown or missing field, a wrong shape, or a value out of range.
 
     `kind` is the solution's class, `what` names the file in messages, and `decision` is the dataclass of its plan.

@@ -21,7 +21,7 @@ import textwrap
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, NoReturn, ParamSpec
+from typing import Any, NoReturn
 
 import msgspec
 import typer
@@ -35,8 +35,6 @@ from edgora.foundation.container_advice import adapted
 from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge
-
-P = ParamSpec("P")
 
 _NEVER_STREAMS = ("out_dir", "keep", "folder", "home", "homes", "key", "trace")
 """Options of any command that name a folder, or a file that is opened again."""
@@ -152,7 +150,7 @@ class CommandResult:
             raise typer.Exit(1)
 
 
-def cli_command(
+def cli_command[**P](
     needs_extra: str = "", *, on_windows: bool = False
 ) -> Callable[[Callable[P, CommandResult | None]], Callable[P, None]]:
     """Return a decorator that turns a function into a command: it adds --json, prints the result and reports errors.

@@ -3,16 +3,17 @@
 import asyncio
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from edgora.cli.output import progress
 from edgora.wire.errors import Unavailable
 
-T = TypeVar("T")
 STARTUP_WAIT_S = 120.0
 
 
-async def retry_until_available(request: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = STARTUP_WAIT_S) -> T:
+async def retry_until_available[T](
+    request: Callable[[], Coroutine[Any, Any, T]], timeout_s: float = STARTUP_WAIT_S
+) -> T:
     """Retry `request` every second while it raises Unavailable, for up to `timeout_s`.
 
     This lets the services of a deployment start in any order. The reason for waiting is printed whenever it changes.

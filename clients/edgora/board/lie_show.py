@@ -37,7 +37,6 @@ from edgora.client.tasks.losses import REPEATS
 from edgora.crypto.seal import salted_digest
 from edgora.foundation.decoding import prepared
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client, describe
 from edgora.wire import rest
 from edgora.wire.errors import Conflict, EdgoraError, NotFound, Unavailable
@@ -187,7 +186,7 @@ class LieShow:
             if turn.server is None:
                 raise Unavailable(turn.refusal, fix="wait a moment")
             try:
-                shown = await within(self._send_task(turn.server), _SHOW_S)
+                shown = await asyncio.wait_for(self._send_task(turn.server), _SHOW_S)
             except TimeoutError:
                 raise Unavailable(f"the platform took no task within {_SHOW_S:.0f} s", fix="try again") from None
             finally:
@@ -235,7 +234,7 @@ class LieShow:
                 return msgspec.json.decode(answer, type=prepared(rest.ServerList)).items
             except Unavailable as error:
                 failure = error
-            except (msgspec.DecodeError, UnicodeDecodeError):
+            except msgspec.DecodeError, UnicodeDecodeError:
                 failure = Unavailable(f"{url} does not answer as a node does")
         raise failure
 

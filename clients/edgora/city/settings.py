@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from itertools import accumulate
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -20,7 +20,6 @@ MAX_BYTES = 2**32 - 1
 MIN_PRICE, MAX_PRICE = 0.001, 1_000_000
 """In gwei per Mfuel."""
 
-_Number = TypeVar("_Number", int, float)
 _Fuel = Annotated[int, msgspec.Meta(ge=MIN_FUEL, le=MAX_FUEL)]
 _Bytes = Annotated[int, msgspec.Meta(ge=0, le=MAX_BYTES)]
 _Positive = Annotated[float, msgspec.Meta(gt=0, le=1e18)]
@@ -221,6 +220,6 @@ def check_span(name: str, value: object) -> None:
         raise ValueError(f"{name} is {list(value)}; write a pair [least, most]")
 
 
-def span(value: _Number | tuple[_Number, ...]) -> tuple[_Number, _Number]:
+def span[Number: (int, float)](value: Number | tuple[Number, ...]) -> tuple[Number, Number]:
     """Return the least and the most of a setting that is a number or a pair."""
     return (value[0], value[1]) if isinstance(value, tuple) else (value, value)

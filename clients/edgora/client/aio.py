@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Self, overload
 
 import httpx2
 import msgspec
@@ -63,7 +63,6 @@ from edgora.client.tasks.locks import unless_open
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.foundation.decoding import prepared
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
 from edgora.outbound.websocket import Socket
 from edgora.wire import rest
@@ -76,8 +75,6 @@ if TYPE_CHECKING:
 
 __all__ = ["AsyncClient", "node_urls"]
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _EVENT_TIMEOUT = httpx2.Timeout(10.0, read=60.0)
 _MAX_QUEUED_EVENTS = 128
 _TYPES = {
@@ -93,7 +90,7 @@ _TYPES = {
 class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel, AsyncOffloaded]):
     maps: AsyncMaps
 
-    async def perform(self, steps: Flow[T]) -> T:
+    async def perform[T](self, steps: Flow[T]) -> T:
         result: T = await self.maps.run(steps)
         return result
 
@@ -124,7 +121,7 @@ class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel,
         return AsyncModel(models, caller)
 
 
-def _operation(
+def _operation[**P, T](
     operation: Callable[Concatenate[_Asynchronous, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     async def method(self: "AsyncClient", /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -135,7 +132,7 @@ def _operation(
     return described_as(method, operation, _TYPES)
 
 
-def _client_method(
+def _client_method[**P, T](
     steps: Callable[Concatenate[Session, P], Flow[T]],
 ) -> Callable[Concatenate["AsyncClient", P], Coroutine[Any, Any, T]]:
     """Turn a flow into a method that runs it on the client's session."""
@@ -279,7 +276,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
         if self._owns_http and self._is_in_another_loop():
             raise _another_loop()
 
-    async def _run(self, steps: Flow[T]) -> T:
+    async def _run[T](self, steps: Flow[T]) -> T:
         """Perform each step that the flow yields, send it the answer, and return the flow's result."""
         self._check_loop()
         self._maps.loop = self._maps.loop or asyncio.get_running_loop()
@@ -335,7 +332,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
             if events is not None:
                 await events.close()
 
-    async def _together(self, flows: Sequence[Flow[T]]) -> list[T]:
+    async def _together[T](self, flows: Sequence[Flow[T]]) -> list[T]:
         tasks = [asyncio.create_task(self._run(steps)) for steps in flows]
         try:
             return await asyncio.gather(*tasks)
@@ -405,7 +402,8 @@ class _EventStream:
     async def next(self, wait_ms: int) -> rest.Event | Unreachable | None:
         """Return the next event, or None after `wait_ms` without one. Unreachable is the last item of the stream."""
         try:
-            return await within(self._queue.get(), wait_ms / 1000)
+            async with asyncio.timeout(wait_ms / 1000):
+                return await self._queue.get()
         except TimeoutError:
             return None
 

@@ -148,7 +148,7 @@ class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has n
     def _report(
         self, calls: Sequence[_Call], callback: Callable[[_Results], None], done: Sequence[Future[Any]]
     ) -> None:
-        callback(lambda: list(map(self._result, calls, done)))
+        callback(lambda: list(map(self._result, calls, done, strict=True)))
 
     def _result(self, call: _Call, future: Future[Any]) -> Any:
         if (

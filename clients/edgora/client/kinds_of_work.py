@@ -4,7 +4,7 @@ import inspect
 import os
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from edgora.client.account.orders import Order
 from edgora.client.maps.kernels import KernelWork
@@ -13,15 +13,13 @@ from edgora.client.raising import fix_shown
 from edgora.kernels import names
 from edgora.wire.errors import Refused
 
-Operation = TypeVar("Operation", bound=Callable[..., Any])
-
 
 class _Advice(NamedTuple):
     kind: str
     fix: str
 
 
-def takes(*kinds: Any) -> Callable[[Operation], Operation]:
+def takes[Operation: Callable[..., Any]](*kinds: Any) -> Callable[[Operation], Operation]:
     """Make an operation raise Refused if its first argument is none of `kinds`, but work that another method takes.
 
     It looks before Python binds the arguments, because those that were meant for a function would not fit. Plain data,

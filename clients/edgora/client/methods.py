@@ -2,14 +2,10 @@
 
 import inspect
 from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, Concatenate, ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
-Method = TypeVar("Method", bound=Callable[..., Any])
+from typing import Any, Concatenate, TypeVar
 
 
-def to_its_end(operation: Coroutine[Any, Any, T]) -> T:
+def to_its_end[T](operation: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine that blocks wherever it awaits. It needs no event loop, and disturbs none that is running."""
     try:
         operation.send(None)
@@ -25,7 +21,7 @@ def to_its_end(operation: Coroutine[Any, Any, T]) -> T:
     raise raised
 
 
-def documented_by(flow: Callable[..., Any]) -> Callable[[Method], Method]:
+def documented_by[Method: Callable[..., Any]](flow: Callable[..., Any]) -> Callable[[Method], Method]:
     """For an operation that only puts the client's limits around a flow."""
 
     def document(operation: Method) -> Method:
@@ -35,7 +31,9 @@ def documented_by(flow: Callable[..., Any]) -> Callable[[Method], Method]:
     return document
 
 
-def at_once(operation: Callable[Concatenate[Any, P], T], types: Mapping[str, Any]) -> Callable[Concatenate[Any, P], T]:
+def at_once[**P, T](
+    operation: Callable[Concatenate[Any, P], T], types: Mapping[str, Any]
+) -> Callable[Concatenate[Any, P], T]:
     """Return the method for an operation that waits for nothing, which is the same in both clients."""
 
     def method(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -44,7 +42,9 @@ def at_once(operation: Callable[Concatenate[Any, P], T], types: Mapping[str, Any
     return described_as(method, operation, types)
 
 
-def described_as(method: Method, operation: Callable[..., Any], types: Mapping[str, object]) -> Method:
+def described_as[Method: Callable[..., Any]](
+    method: Method, operation: Callable[..., Any], types: Mapping[str, object]
+) -> Method:
     """Give a method an operation's name, docstring and signature, with a client's `types` for the type variables."""
 
     def own(hint: object) -> object:

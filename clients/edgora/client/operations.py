@@ -10,7 +10,7 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterat
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, BinaryIO, Generic, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Any, BinaryIO, Literal, cast
 
 from edgora.client.account import quoting
 from edgora.client.account.orders import Order, Quote
@@ -74,17 +74,11 @@ if TYPE_CHECKING:
 
 
 _TOP, _THRESHOLD = 5, 0.8
-T = TypeVar("T")
 Items = Iterable[Any] | AsyncIterable[Any]
-ItemsT = TypeVar("ItemsT", bound=Items)
-MapT = TypeVar("MapT")
-ModelT = TypeVar("ModelT")
-ChannelT = TypeVar("ChannelT")
-OffloadedT = TypeVar("OffloadedT")
 
 
 @dataclass
-class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
+class Operations[ItemsT: Items, MapT, ModelT, ChannelT, OffloadedT](ABC):
     """The type variables are what a client's `map` takes and returns, and what `model`, `channel` and `offload` return."""
 
     session: Session
@@ -100,7 +94,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
     def bound(self, deadline: Deadline | None) -> AbstractAsyncContextManager[None]:
         """Return a block whose waits raise TimeoutError at the deadline."""
 
-    async def perform_patiently(self, steps: Flow[T]) -> T:
+    async def perform_patiently[T](self, steps: Flow[T]) -> T:
         """Like `perform`, but wait while the client is offline."""
         return await self.perform(through_outages(self.session, steps))
 
@@ -113,7 +107,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         """Return the value of a call to one of `client`'s methods."""
 
     @abstractmethod
-    async def perform(self, steps: Flow[T]) -> T: ...
+    async def perform[T](self, steps: Flow[T]) -> T: ...
 
     @abstractmethod
     def new_map(self, driver: Driver, items: Items) -> MapT: ...
@@ -246,7 +240,7 @@ class Operations(ABC, Generic[ItemsT, MapT, ModelT, ChannelT, OffloadedT]):
         return results[0]
 
     @takes(Callable)
-    async def call(self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
+    async def call[T](self, function: Callable[..., T], /, *args: Any, **keywords: Any) -> T:
         """Call a Python function on an edge server. Return its value or raise its exception, and print what it printed.
 
         The helpers, constants, classes and pure-Python packages that it uses go along. If it needs a C extension, it runs

@@ -8,20 +8,16 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, 
 from contextlib import AbstractAsyncContextManager
 from functools import partial, wraps
 from types import TracebackType
-from typing import Generic, ParamSpec, TypeVar, cast
+from typing import cast
 
 from edgora.wire.errors import EdgoraError
-
-P = ParamSpec("P")
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 def add_note(error: BaseException, note: str) -> None:
     vars(error)["__notes__"] = [*getattr(error, "__notes__", ()), note]
 
 
-def contextmanager(function: Callable[P, Iterator[T]]) -> Callable[P, "_Block[T]"]:
+def contextmanager[**P, T](function: Callable[P, Iterator[T]]) -> Callable[P, "_Block[T]"]:
     @wraps(function)
     def block(*args: P.args, **kwargs: P.kwargs) -> _Block[T]:
         return _Block(partial(function, *args, **kwargs))
@@ -29,7 +25,7 @@ def contextmanager(function: Callable[P, Iterator[T]]) -> Callable[P, "_Block[T]
     return block
 
 
-def asynccontextmanager(function: Callable[P, AsyncIterator[T]]) -> Callable[P, AbstractAsyncContextManager[T]]:
+def asynccontextmanager[**P, T](function: Callable[P, AsyncIterator[T]]) -> Callable[P, AbstractAsyncContextManager[T]]:
     @wraps(function)
     def block(*args: P.args, **kwargs: P.kwargs) -> AbstractAsyncContextManager[T]:
         return _AsyncBlock(function(*args, **kwargs))
@@ -37,11 +33,11 @@ def asynccontextmanager(function: Callable[P, AsyncIterator[T]]) -> Callable[P, 
     return block
 
 
-class _Block(Generic[T]):
+class _Block[T]:
     def __init__(self, make: Callable[[], Iterator[T]]) -> None:
-        self._make, self._steps = make, cast("Generator[T, None, None]", make())
+        self._make, self._steps = make, cast("Generator[T]", make())
 
-    def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+    def __call__[**P, R](self, function: Callable[P, R]) -> Callable[P, R]:
         """Decorate a function, so that each of its calls has a block of its own."""
 
         @wraps(function)
@@ -69,9 +65,9 @@ class _Block(Generic[T]):
         raise RuntimeError("a context manager has yielded twice")
 
 
-class _AsyncBlock(Generic[T]):
+class _AsyncBlock[T]:
     def __init__(self, steps: AsyncIterator[T]) -> None:
-        self._steps = cast("AsyncGenerator[T, None]", steps)
+        self._steps = cast("AsyncGenerator[T]", steps)
 
     async def __aenter__(self) -> T:
         return await anext(self._steps)

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Sequence
 from copy import copy
 from pathlib import Path
-from typing import Any, Generic, Self, TypeVar, get_args
+from typing import Any, Self, get_args
 
 import httpx2
 
@@ -48,12 +48,6 @@ from edgora.outbound.clients import ENDLESS
 from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.urls import LOCAL_NODES, without_userinfo
 
-HttpClient = TypeVar("HttpClient", httpx2.Client, httpx2.AsyncClient)
-Mutex = TypeVar("Mutex", threading.Lock, asyncio.Lock)
-LockResult = TypeVar("LockResult")  # what `open_lock` returns: None, or an awaitable in the asynchronous client
-OpenMaps = TypeVar("OpenMaps")
-Method = TypeVar("Method", bound=Callable[..., Any])
-
 _log = logging.getLogger("edgora.client")
 _SOCKET_MARGIN_S = 15
 MAX_CONNECTIONS = 100
@@ -67,7 +61,12 @@ _MAX_EVENT_BYTES = 256 * 1024
 """The limit of one event from a node. Those of a task have a few hundred bytes."""
 
 
-class Shell(Generic[HttpClient, Mutex, LockResult, OpenMaps]):
+class Shell[
+    HttpClient: (httpx2.Client, httpx2.AsyncClient),
+    Mutex: (threading.Lock, asyncio.Lock),
+    LockResult,
+    OpenMaps,
+]:
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
     nodes: One base URL or several, for failover. Inputs go to the first, until another of them is clearly nearer. With
@@ -307,7 +306,7 @@ def request_arguments(step: Http) -> dict[str, Any]:
     }
 
 
-def copy_signature(method: Method, flow: Callable[..., Any]) -> Method:
+def copy_signature[Method: Callable[..., Any]](method: Method, flow: Callable[..., Any]) -> Method:
     """Copy a flow's name, docstring and signature to the client method that runs it, so that `help` shows them."""
     signature = inspect.signature(flow)
     session, *arguments = signature.parameters.values()

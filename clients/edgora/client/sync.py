@@ -26,7 +26,7 @@ from functools import partial
 from itertools import takewhile
 from queue import Empty, SimpleQueue
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Concatenate, Self, overload
 
 import httpx2
 import msgspec
@@ -92,8 +92,6 @@ if TYPE_CHECKING:
     from edgora.client.models.operations import Models
 
 
-P = ParamSpec("P")
-T = TypeVar("T")
 _PIECE_BYTES = 2**18
 _TURN = threading.RLock()
 """Flows in different threads share a session. They take turns between their steps, as under asyncio."""
@@ -104,7 +102,7 @@ _TYPES = {"ItemsT": Iterable[Any], "MapT": Map[Any], "ModelT": "Model", "Channel
 class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel, Offloaded]):
     maps: Maps
 
-    async def perform(self, steps: Flow[T]) -> T:
+    async def perform[T](self, steps: Flow[T]) -> T:
         result: T = self.maps.run(steps)
         return result
 
@@ -141,7 +139,7 @@ class _Blocking(Operations[Iterable[Any], Map[Any], "Model", Channel, Offloaded]
         return Model(models, caller)
 
 
-def _operation(
+def _operation[**P, T](
     operation: Callable[Concatenate[_Blocking, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate["Client", P], T]:
     def method(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -151,7 +149,7 @@ def _operation(
     return described_as(method, operation, _TYPES)
 
 
-def _client_method(steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
+def _client_method[**P, T](steps: Callable[Concatenate[Session, P], Flow[T]]) -> Callable[Concatenate["Client", P], T]:
     """Turn a flow into a method that runs it on the client's session."""
 
     def perform(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -317,10 +315,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         finally:
             self.close()
 
-    def _run(self, steps: Flow[T]) -> T:
+    def _run[T](self, steps: Flow[T]) -> T:
         """Perform each step that the flow yields, send it the answer, and return the flow's result."""
         answer: Any = None
-        events: Generator[rest.Event | Unreachable | None, None, None] | None = None
+        events: Generator[rest.Event | Unreachable | None] | None = None
         holds_mutex = False
         try:
             while True:
@@ -370,7 +368,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
             if events is not None:
                 events.close()
 
-    def _together(self, flows: Sequence[Flow[T]]) -> list[T]:
+    def _together[T](self, flows: Sequence[Flow[T]]) -> list[T]:
         """The threads are daemons, unlike those of a pool, so that Ctrl-C does not wait for a slow request."""
         if len(flows) == 1:
             return [self._run(flows[0])]
@@ -446,7 +444,7 @@ def _pieces_of(transfer: Transfer) -> Iterator[bytes]:
 
 def _read_events(
     http: httpx2.Client, step: NextEvent, arguments: Mapping[str, Any]
-) -> Generator[rest.Event | Unreachable | None, None, None]:
+) -> Generator[rest.Event | Unreachable | None]:
     """Yield a node's events from one open stream. The last item is None after a timeout, or else Unreachable."""
     timeout = httpx2.Timeout(10.0, read=step.wait_ms / 1000)
     try:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import Context
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Query, Request, Response
 from pydantic import ConfigDict
@@ -30,8 +30,6 @@ from edgora.gateway.spool import Folder, Part
 from edgora.reading.text import as_utf8, parse_json
 from edgora.wire.encoding.large_json import check_count
 from edgora.wire.errors import NoRuntime, NotFound, Refused
-
-T = TypeVar("T")
 
 _MAX_CHAT_BYTES, _MAX_AUDIO_BYTES = 2**22, 2**30
 _MAX_FIELDS = 32
@@ -79,7 +77,7 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
     routes, edge = APIRouter(prefix="/v1", tags=["OpenAI"], responses=_ANSWERS), jobs.client
     loaded_s = time.monotonic() + _LOADING_S * is_play
 
-    async def generated(use: ChannelUse, ask: Callable[[], Awaitable[T]]) -> T:
+    async def generated[T](use: ChannelUse, ask: Callable[[], Awaitable[T]]) -> T:
         async def once_loaded() -> T:
             while time.monotonic() < loaded_s:
                 try:

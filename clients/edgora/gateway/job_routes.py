@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
+from itertools import batched
 from pathlib import Path
 from typing import Annotated
 
@@ -125,8 +126,8 @@ async def _json_list(jobs: Jobs, ids: Sequence[str]) -> AsyncIterator[str]:
     """Yield the jobs that still exist, a few at a time, so that thousands neither fill the memory nor hold others up."""
     yield "["
     comma = ""
-    for start in range(0, len(ids), _JOBS_PER_PIECE):
-        existing = [one for one in ids[start : start + _JOBS_PER_PIECE] if one in jobs.table]
+    for piece in batched(ids, _JOBS_PER_PIECE, strict=False):
+        existing = [one for one in piece if one in jobs.table]
         if existing:
             bodies = await describe_anew(jobs, [jobs.table.peek(one) for one in existing])
             yield comma + ",".join(body.model_dump_json() for body in bodies)

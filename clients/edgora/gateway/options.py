@@ -1,15 +1,13 @@
 """The options of a request, which stand in its URL."""
 
 from collections.abc import Callable
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from edgora import kernels
 from edgora.client.tools import LIMITS
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 _PAGE, _MAX_PAGE = 50, 200
 """As on a node."""
@@ -111,7 +109,7 @@ class ListQuery(BaseModel, extra="forbid"):
     def admits(self, **fields: object) -> bool:
         return all(getattr(self, name) in {None, value} for name, value in fields.items())
 
-    def page(self, rest: list[T], cursor_of: Callable[[T], str]) -> tuple[list[T], str | None]:
+    def page[T](self, rest: list[T], cursor_of: Callable[[T], str]) -> tuple[list[T], str | None]:
         """Return the first of the items after the cursor, and the next cursor."""
         items = rest[: self.limit or _PAGE]
         return items, cursor_of(items[-1]) if len(rest) > len(items) else None

@@ -176,7 +176,7 @@ def program_work(entry: Entry, options: RunOptions, parts: Sequence[Part]) -> Jo
 def _is_json(content: bytes) -> bool:
     try:
         msgspec.json.decode(content, type=prepared(msgspec.Raw))  # this builds no values
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True
 

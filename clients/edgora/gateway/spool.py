@@ -23,7 +23,6 @@ from starlette.formparsers import MultiPartException, MultiPartParser
 from starlette.requests import ClientDisconnect, Request
 
 from edgora.client.tools import DiskFull, format_bytes
-from edgora.foundation.timeouts import within
 from edgora.wire.errors import EdgoraError, NoSpace, Refused, TooLarge, Unavailable
 from edgora.wire.market.transactions import MAX_FILES
 
@@ -65,7 +64,7 @@ class _FormParser(MultiPartParser):
 
     spool_max_size = _PART_IN_MEMORY
 
-    def __init__(self, request: Request, chunks: AsyncGenerator[bytes, None], most_texts: int) -> None:
+    def __init__(self, request: Request, chunks: AsyncGenerator[bytes], most_texts: int) -> None:
         super().__init__(
             request.headers, chunks, max_files=MAX_FILES, max_fields=most_texts, max_part_size=_MAX_TEXT_BYTES
         )
@@ -303,7 +302,7 @@ class Folder:
         self.record_digest(path)
         return Part(field, value.filename or field, path)
 
-    async def _chunks(self, request: Request, limit: int) -> AsyncGenerator[bytes, None]:
+    async def _chunks(self, request: Request, limit: int) -> AsyncGenerator[bytes]:
         too_large = TooLarge(f"the body has more than {format_bytes(limit)}", field="body", fix="send less at once")
         if int(request.headers.get("content-length", 0)) > limit:
             raise too_large
@@ -312,8 +311,8 @@ class Folder:
         stream = request.stream()
         while True:
             try:
-                chunk = await within(anext(stream, b""), _SILENCE_S)
-            except (TimeoutError, ClientDisconnect):
+                chunk = await asyncio.wait_for(anext(stream, b""), _SILENCE_S)
+            except TimeoutError, ClientDisconnect:
                 raise Refused("the body ends early", field="body", fix="send it again") from None
             if not chunk:
                 return

@@ -28,7 +28,7 @@ def from_json(
         raise Refused(detail, field="inputs", fix="send that item in a request of its own") from None
     except FloatingPointError:
         raise Refused(f"{name!r} has a number that is too large for {dtype}", field="inputs") from None
-    except (ValueError, OverflowError, DecodeError):
+    except ValueError, OverflowError, DecodeError:
         fix = "send rows of equal length and that type"
         raise Refused(f"{name!r} is not an array of {dtype}", field="inputs", fix=fix) from None
     if wanted_by is not None and isinstance(data, Raw):  # refuse a large array before the SDK copies it

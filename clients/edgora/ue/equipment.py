@@ -20,7 +20,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import httpx2
 
@@ -52,7 +52,6 @@ if TYPE_CHECKING:
     from edgora.ue.device import Device
 
 
-T = TypeVar("T")
 _EXPIRES_AFTER_MS = 4_000
 """The time from offer to deadline for a task that is meant to expire."""
 _RETRY_S = 0.5
@@ -446,7 +445,7 @@ class Equipment:
         followed = _active_task.get().record.followed
         return self._fleet.planning.binds and followed is not None and followed.server == source
 
-    async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def _retry[T](self, call: Callable[[], Awaitable[T]]) -> T:
         """Retry a client call on Unavailable until the deadline. This is safe: the client resends the same bytes."""
         while True:
             try:

@@ -6,6 +6,7 @@ accept reports, causes no error.
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from itertools import batched
 
 import httpx2
 import msgspec
@@ -44,7 +45,7 @@ async def tell_positions(
                 positions = [rest.Position(ue=ue, x_m=x, y_m=y) for ue, (x, y) in zip(addresses, places_m, strict=True)]
             else:
                 positions = [_position_now(roaming, ue, address) for ue, address in enumerate(addresses)]
-            chunks = [positions[i : i + _POSITIONS_PER_REPORT] for i in range(0, len(positions), _POSITIONS_PER_REPORT)]
+            chunks = map(list, batched(positions, _POSITIONS_PER_REPORT, strict=False))
             summaries = parts()
             reports = [msgspec.json.encode(rest.PositionReport(items=chunk, parts=summaries)) for chunk in chunks]
             try_again = await asyncio.gather(*(_send_reports(http, url, reports) for url in targets))

@@ -118,7 +118,7 @@ async def check_usable(url: str) -> None:
         latest = await chain.latest()
         try:
             await chain.rpc("evm_snapshot")
-        except (Refused, Unclassified):
+        except Refused, Unclassified:
             raise Refused(f"{subject} is no development chain: it lacks evm_snapshot", field="rpc", fix=fix) from None
         if latest.time_s >= START_TIME_S:
             detail = f"{subject} has the time {latest.time_s}, and measurements begin at {START_TIME_S}"

@@ -114,7 +114,7 @@ class Slots:
         now = self._columns = self._columns._replace(limit=room[:, None], slot_fuel=self._weight[:, None])
         head = np.column_stack((now.speed, room, self._slots, -(-self.asks // FINE_PER_WHOLE), now.uplink)).T.tolist()
         tail = np.stack((room, self._used, self.asks, zero, zero)).tolist()
-        self._sellers = list(map(LongLiveServer, range(len(room)), *head, self._forward, *tail))
+        self._sellers = list(map(LongLiveServer, range(len(room)), *head, self._forward, *tail, strict=True))
 
     def _as_seller(self, server: int) -> LongLiveServer:
         site, ask, weight = self._sites[server], self._asks[server], self._weight.item(server)

@@ -6,7 +6,7 @@ import threading
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Coroutine, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import httpx2
 
@@ -14,8 +14,6 @@ from edgora.client import AsyncClient, Client, Wallet
 from edgora.client.raising import contextmanager
 from edgora.outbound.clients import http_client
 from edgora.wire.consortium.genesis import Genesis
-
-T = TypeVar("T")
 
 
 class Hosted(ABC):
@@ -58,7 +56,7 @@ class Hosted(ABC):
     def __exit__(self, *_: object) -> None:
         self._exits.close()
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the platform's event loop, and return its result."""
         done = asyncio.run_coroutine_threadsafe(self._awaited(work), self.loop)
         try:
@@ -67,7 +65,7 @@ class Hosted(ABC):
             done.cancel()  # if the test was interrupted
 
     @contextmanager
-    def entered(self, context: AbstractAsyncContextManager[T]) -> Iterator[T]:
+    def entered[T](self, context: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Like `async with`, in the platform's loop."""
         stack, turn = contextlib.AsyncExitStack(), asyncio.Lock()
 
@@ -84,7 +82,7 @@ class Hosted(ABC):
         finally:
             self.run(leave())
 
-    async def _awaited(self, work: Awaitable[T]) -> T:
+    async def _awaited[T](self, work: Awaitable[T]) -> T:
         return await work
 
     @property

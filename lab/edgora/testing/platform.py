@@ -7,7 +7,6 @@ from abc import abstractmethod
 from collections.abc import Callable, Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import TypeVar
 
 from edgora.client import Client
 from edgora.client.raising import contextmanager
@@ -16,7 +15,6 @@ from edgora.ports.faults import Lie
 from edgora.testing.hosted import Hosted
 from edgora.wire.errors import Refused
 
-T = TypeVar("T")
 DEPOSIT_WEI = 10**18
 
 
@@ -82,7 +80,7 @@ class Platform(Hosted):
         """Let time pass on the platform's clock."""
         self.run(asyncio.sleep(seconds))
 
-    def until(self, find: Callable[[], T], seconds: float = 600) -> T:
+    def until[T](self, find: Callable[[], T], seconds: float = 600) -> T:
         """Return the first true value of `find`, which may make requests. Fails after `seconds` on the platform's clock."""
         end_s = self.loop.time() + seconds
         while not (found := find()):

@@ -19,7 +19,6 @@ from unittest import mock
 
 import httpx2
 
-from edgora.foundation.timeouts import within
 from edgora.lab.platform_sim import SimulatedPlatform
 from edgora.lab.platform_sim.seeds import Entropy
 
@@ -130,7 +129,7 @@ class _Queue(SimpleQueue[Any]):
 
 def _read(platform: _Platform, seconds: float | None, work: Any) -> Any:
     try:
-        return platform.run(work if seconds is None else within(work, seconds))
+        return platform.run(work if seconds is None else asyncio.wait_for(work, seconds))
     except TimeoutError:
         raise httpx2.ReadTimeout("timed out") from None
 

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterator
 from concurrent.futures import Future
 from contextlib import nullcontext
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from unittest import mock
 
 from rich.console import Console
@@ -34,8 +34,6 @@ from edgora.testing.platform import DEPOSIT_WEI, Platform
 from edgora.testing.surroundings import surroundings_of
 from edgora.wire.consortium.genesis import Genesis
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 
 class VirtualPlatform(Platform):
@@ -95,10 +93,10 @@ class VirtualPlatform(Platform):
     def _follow(self, runner: Runner) -> None:
         runner.run = partial(self.loop.timed, runner.run)  # type: ignore[method-assign]
 
-    def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         return asyncio.run_coroutine_threadsafe(self._awaited(work), self.loop)
 
-    async def _awaited(self, work: Awaitable[T]) -> T:
+    async def _awaited[T](self, work: Awaitable[T]) -> T:
         async with self._time_passes():
             return await work
 

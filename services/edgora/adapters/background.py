@@ -3,9 +3,7 @@
 import asyncio
 import itertools
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
 _CLEAN_UP_S = 10.0
 
 
@@ -15,7 +13,7 @@ class BackgroundTasks:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[object]] = set()
 
-    def start(self, work: Awaitable[T]) -> asyncio.Task[T]:
+    def start[T](self, work: Awaitable[T]) -> asyncio.Task[T]:
         task = asyncio.ensure_future(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -34,7 +32,7 @@ class BackgroundTasks:
             await asyncio.wait([ended], timeout=_CLEAN_UP_S)
 
 
-class PendingRequests(Generic[T]):
+class PendingRequests[T]:
     """The pending requests of one connection, by request number. Responses may arrive in any order."""
 
     def __init__(self) -> None:

@@ -81,21 +81,18 @@ class FuelGauge:
 
 @contextmanager
 def _on_any_stack() -> Iterator[None]:
-    """Tell Python 3.14 that all of memory is this thread's stack.
+    """Tell Python that all of memory is this thread's stack.
 
     It takes a host call on the module's stack for one that is about to overflow its own, and then frees no container:
     a run's garbage would grow without end, and its views would keep files from growing.
     """
-    if sys.version_info >= (3, 14):
-        api = ctypes.pythonapi
-        state = _P(ctypes.PYFUNCTYPE(_P)(("PyThreadState_Get", api))())
-        api.PyUnstable_ThreadState_SetStackProtection(state, _P(1), c_size_t(sys.maxsize))
-        try:
-            yield
-        finally:
-            ctypes.PYFUNCTYPE(None, _P)(("PyUnstable_ThreadState_ResetStackProtection", api))(state)
-    else:
+    api = ctypes.pythonapi
+    state = _P(ctypes.PYFUNCTYPE(_P)(("PyThreadState_Get", api))())
+    api.PyUnstable_ThreadState_SetStackProtection(state, _P(1), c_size_t(sys.maxsize))
+    try:
         yield
+    finally:
+        ctypes.PYFUNCTYPE(None, _P)(("PyUnstable_ThreadState_ResetStackProtection", api))(state)
 
 
 @_on_any_stack()

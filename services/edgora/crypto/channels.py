@@ -32,5 +32,5 @@ class MessageSeal:
         """Raises Tampered."""
         try:
             return self._cipher.decrypt(sealed[:_IV_BYTES], memoryview(sealed)[_IV_BYTES:], self._next_context())
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise Tampered("a message of the channel was changed, or came out of its order") from None

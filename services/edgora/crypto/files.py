@@ -76,7 +76,7 @@ class FileCipher:
             return self._aead.decrypt(
                 bytes(chunk[:_NONCE_BYTES]), memoryview(chunk)[_NONCE_BYTES:], index.to_bytes(4, "big")
             )
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise Tampered(f"chunk {index} does not open with the file's key") from None
 
 

@@ -49,7 +49,7 @@ class SealingPublicKey:
             raise BadKey(f"a public key of {len(spki)} bytes; an RSA-{_MAX_BITS} SPKI has 550")
         try:
             key = serialization.load_der_public_key(spki)
-        except (ValueError, UnsupportedAlgorithm):
+        except ValueError, UnsupportedAlgorithm:
             raise BadKey("the public key is not SubjectPublicKeyInfo DER") from None
         if not isinstance(key, rsa.RSAPublicKey):
             raise BadKey("the public key is not RSA")
@@ -101,7 +101,7 @@ class SealingKey:
             key = serialization.load_pem_private_key(pem, passphrase, unsafe_skip_rsa_key_validation=True)
             if not (isinstance(key, rsa.RSAPrivateKey) and _is_sound(key)):
                 key = serialization.load_pem_private_key(pem, passphrase)
-        except (ValueError, TypeError, UnsupportedAlgorithm):
+        except ValueError, TypeError, UnsupportedAlgorithm:
             expected = (
                 "an unencrypted PEM private key" if passphrase is None else "a PEM private key of this passphrase"
             )

@@ -128,7 +128,7 @@ def certified_key(certificate_der: bytes) -> bytes:
 def _parse_link_key(link_key: bytes) -> Ed25519PublicKey:
     try:
         public_key = load_der_public_key(link_key)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise WireError("a link key is the SPKI DER of an Ed25519 public key", field="link_key") from None
     if not isinstance(public_key, Ed25519PublicKey):
         raise WireError("a link key is an Ed25519 key", field="link_key")

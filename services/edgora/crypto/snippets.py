@@ -37,7 +37,7 @@ def open_snippets(header: str, key: ContentKey, iv: bytes) -> Snippets:
     try:
         listed = _seal_for(key, iv).open(base64.b64decode(header, validate=True))
         snippets: Snippets = decode_with(decoder(Snippets), listed, HEADER)
-    except (Tampered, WireError, ValueError):
+    except Tampered, WireError, ValueError:
         detail = "the header is not a sealed list of this input's snippets"
         raise WireError(detail, field=HEADER, fix="leave it out, and send the whole input") from None
     return snippets

@@ -6,17 +6,15 @@ decodes the class meanwhile reads an empty entry, and the process ends with a se
 
 import threading
 from functools import lru_cache
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
-
-Kind = TypeVar("Kind")
 
 _LOCK = threading.RLock()
 """One for all types, because they share the classes of their fields."""
 
 
-def prepared(kind: Kind) -> Kind:
+def prepared[Kind](kind: Kind) -> Kind:
     """Return `kind`, once the tables of all classes in it are whole."""
     key: Any = kind
     _fill_tables(key)

@@ -2,10 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from functools import wraps
-from typing import Any, ParamSpec, TypeVar
-
-_Arguments = ParamSpec("_Arguments")
-_Result = TypeVar("_Result")
+from typing import Any
 
 
 def from_numpy(value: Any, depth: int = 32) -> Any:
@@ -24,11 +21,11 @@ def from_numpy(value: Any, depth: int = 32) -> Any:
     return from_numpy(value.tolist(), depth - 1) if kind == "O" else value.tolist()
 
 
-def takes_numpy(function: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
+def takes_numpy[**Arguments, Result](function: Callable[Arguments, Result]) -> Callable[Arguments, Result]:
     """Decorate a function so that all its arguments pass through `from_numpy`."""
 
     @wraps(function)
-    def converting(*arguments: _Arguments.args, **keywords: _Arguments.kwargs) -> _Result:
+    def converting(*arguments: Arguments.args, **keywords: Arguments.kwargs) -> Result:
         return function(*from_numpy(arguments), **from_numpy(keywords))
 
     return converting

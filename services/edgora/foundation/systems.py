@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path, PurePath
-from typing import TypeVar
 
 __all__ = [
     "IS_WINDOWS",
@@ -33,7 +32,6 @@ __all__ = [
     "when_not_in_use",
 ]
 
-T = TypeVar("T")
 
 IS_WINDOWS = sys.platform == "win32"
 LONGEST_WAIT_S = 0.5 if IS_WINDOWS else threading.TIMEOUT_MAX / 2
@@ -143,7 +141,7 @@ def is_on_network(path: Path) -> bool:
     return next((kinds[folder] for folder in map(str, path.parents) if folder in kinds), "").startswith(_NETWORK_DRIVES)
 
 
-def when_not_in_use(operation: Callable[[], T]) -> T:
+def when_not_in_use[T](operation: Callable[[], T]) -> T:
     """Read or replace a file. Windows denies either while another process does the other, so it gets two seconds."""
     for _ in range(100 if IS_WINDOWS else 0):
         with suppress(PermissionError):
@@ -156,7 +154,7 @@ def when_not_in_use(operation: Callable[[], T]) -> T:
 
 
 def usable_cores() -> int:
-    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+    return os.process_cpu_count() or 1
 
 
 def around_fork(before: Callable[[], object], after: Callable[[], object]) -> None:

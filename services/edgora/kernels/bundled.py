@@ -76,7 +76,7 @@ def to_kernel_output(kernel: str, file: bytes) -> bytes:
         return file
     try:
         return folder_of(kernel).from_file(file)
-    except (Refused, KeyError, TypeError, ValueError, struct.error):
+    except Refused, KeyError, TypeError, ValueError, struct.error:
         raise Refused(f"the file is not a result of {kernel}", field="output") from None
 
 

@@ -4,7 +4,7 @@ import hashlib
 import struct
 from collections.abc import Mapping, Sequence
 from decimal import Decimal
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -12,7 +12,6 @@ from edgora.kernels import Field
 from edgora.reading import text
 from edgora.wire.encoding.exact_json import MAX_EXACT
 
-_T = TypeVar("_T")
 _STRUCT_FORMATS = {"u8": "B", "u32": "I", "u64": "Q", "bytes20": "20s", "bytes32": "32s"}
 
 
@@ -20,7 +19,7 @@ Input = tuple[bytes, bytes]
 """A kernel's packed arguments and its data."""
 
 
-def parse_json(file: bytes, kind: type[_T]) -> _T:
+def parse_json[T](file: bytes, kind: type[T]) -> T:
     return text.parse_json(file, kind, "the file", "FILE")
 
 

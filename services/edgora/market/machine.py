@@ -13,7 +13,7 @@ The read-only queries are in `queries`.
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from msgspec.structs import replace
 
@@ -78,8 +78,6 @@ from edgora.wire.units import Millis
 from edgora.wire.versions import VERSIONS, rules_of
 
 __all__ = ["BatchView", "Market", "RoundView"]
-
-P = TypeVar("P")
 
 
 class Market(MarketView):
@@ -272,7 +270,7 @@ class Market(MarketView):
             return Outcome(LedgerCode.BAD_PAYLOAD)
 
     @staticmethod
-    def _with_payload(
+    def _with_payload[P](
         payload_type: type[P], handler: Callable[[bytes, P, bool], bytes]
     ) -> Callable[[OrderedTx, bool], bytes]:
         return partial(_handle_payload, payload_type, handler)  # a copy of the market would share a closure
@@ -516,7 +514,7 @@ class Market(MarketView):
         return dict(sorted(writes.items()))
 
 
-def _handle_payload(
+def _handle_payload[P](
     payload_type: type[P], handler: Callable[[bytes, P, bool], bytes], tx: OrderedTx, dry: bool
 ) -> bytes:
     return handler(tx.tx.sender, decode(tx.tx.payload, payload_type), dry)

@@ -84,7 +84,7 @@ class LieFile:
     def __call__(self) -> Lie | None:
         try:
             return Lie(self._path.read_text().strip())
-        except (FileNotFoundError, ValueError):  # no lie is chosen, or its name is unknown
+        except FileNotFoundError, ValueError:  # no lie is chosen, or its name is unknown
             return None
 
     def choose(self, lie: Lie | None) -> None:
@@ -119,7 +119,7 @@ class SkewedClock(SystemClock):
             self._next_read_ns = monotonic_ns + _REREAD_NS
             try:
                 self._offset_ns = int(self._path.read_text()) * 1_000_000
-            except (FileNotFoundError, ValueError):
+            except FileNotFoundError, ValueError:
                 self._offset_ns = 0
         return time.time_ns() + self._offset_ns
 

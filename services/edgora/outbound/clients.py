@@ -8,7 +8,7 @@ import logging
 import re
 import ssl
 from collections.abc import AsyncIterator, Iterator
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import httpcore2
 import httpx2
@@ -17,8 +17,6 @@ from edgora.outbound.blocked_requests import BlockedRequests
 from edgora.outbound.environment import Proxy, proxy_for, tls_context
 from edgora.wire.errors import Refused
 from edgora.wire.urls import ESCAPE_FIX, redact
-
-Pool = TypeVar("Pool", httpx2.HTTPTransport, httpx2.AsyncHTTPTransport)
 
 # In httpcore's own pieces of 64 KiB, one chunk of a file takes 16 trips through all its layers.
 httpcore2.HTTP11Connection.READ_NUM_BYTES = httpcore2.AsyncHTTP11Connection.READ_NUM_BYTES = 2**20
@@ -94,7 +92,7 @@ def describe(error: BaseException, *urls: str) -> str:
     return text if isinstance(error, _EXPLAINED) else f"{type(error).__name__}: {text}".removesuffix(": ")
 
 
-class _Router(Generic[Pool]):
+class _Router[Pool: (httpx2.HTTPTransport, httpx2.AsyncHTTPTransport)]:
     """Chooses a pool of connections for each origin. Pools are built at first use, so plain HTTP loads no certificate."""
 
     _pool_class: type[Pool]
@@ -137,7 +135,7 @@ class _Router(Generic[Pool]):
             return self._pool_class(verify=context, limits=self._limits, proxy=via)
         except Refused as error:
             raise UntrustedCertificate(f"{error.detail}; {error.fix}") from None
-        except (ValueError, httpx2.InvalidURL):
+        except ValueError, httpx2.InvalidURL:
             fix = "give it as http://HOST:PORT, https://HOST:PORT or socks5://HOST:PORT"
             raise httpx2.ProxyError(f"{proxy} cannot be used; {fix}") from None
 

@@ -12,7 +12,6 @@ from websockets.frames import DATA_OPCODES, Frame
 from websockets.protocol import Protocol, Side, State
 from websockets.utils import generate_key
 
-from edgora.foundation.timeouts import within
 from edgora.outbound.clients import ENDLESS, failure_name
 from edgora.wire.errors import Unavailable
 from edgora.wire.market.channels import MAX_MESSAGE_BYTES
@@ -50,7 +49,7 @@ class Socket:
         }
         request = http.build_request("GET", url, headers=headers, timeout=None, extensions=dict(ENDLESS))
         try:
-            response = await within(http.send(request, stream=True, **login(url)), timeout_s)
+            response = await asyncio.wait_for(http.send(request, stream=True, **login(url)), timeout_s)
         except (httpx2.HTTPError, TimeoutError) as error:
             raise Unavailable(f"{request.url.host} is not reached: {failure_name(error)}") from None
         if response.status_code != 101:

@@ -1,13 +1,9 @@
 """The port that computes independent pieces of work: in this process, in local subprocesses, or on a cluster."""
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from edgora.wire.errors import Unavailable
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
-
 
 MAX_ATTEMPTS = 3
 """The maximum number of attempts at a piece whose worker process keeps dying."""
@@ -21,7 +17,9 @@ class Workers(Protocol):
     count: int
     """The number of pieces that are computed concurrently."""
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
+    def run[Item, Result](
+        self, task: Callable[[Item], Result], items: Sequence[Item]
+    ) -> Iterator[tuple[Item, Result | PieceLost]]:
         """Call `task` on each item, and yield (item, result) in order of completion.
 
         If a worker process dies, its piece is retried; after `MAX_ATTEMPTS` attempts the result is a `PieceLost`.
@@ -34,7 +32,9 @@ class Workers(Protocol):
 class _InProcess:
     count = 1
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
+    def run[Item, Result](
+        self, task: Callable[[Item], Result], items: Sequence[Item]
+    ) -> Iterator[tuple[Item, Result | PieceLost]]:
         for item in items:
             yield item, task(item)
 

@@ -51,9 +51,7 @@ def read_whole(source: Path | bytes, name: str, field: str, limit: int) -> str:
     return "".join(_read(source, name, field, limit, lambda text: text.read(2**20)))
 
 
-def _read(
-    source: Path | bytes, name: str, field: str, limit: float, take: Callable[[TextIO], str]
-) -> Generator[str, None, None]:
+def _read(source: Path | bytes, name: str, field: str, limit: float, take: Callable[[TextIO], str]) -> Generator[str]:
     try:
         with io.BytesIO(source) if isinstance(source, bytes) else source.open("rb") as file:
             mark, size, count = file.read(4), file.seek(0, io.SEEK_END), 0
@@ -198,7 +196,7 @@ class Table:
         except ValueError:
             raise self.refusal(cell, line, column, "is not a time", TIME_FIX) from None
 
-    def _lines(self) -> Generator[str, None, None]:
+    def _lines(self) -> Generator[str]:
         return _read(self._source, self.name, self.field, self._limit, methodcaller("readline", _LONGEST_LINE))
 
     def _split(self, lines: Iterator[str], separator: str, above: int = 0) -> Iterator[Row]:
@@ -269,7 +267,7 @@ class Table:
         """
         sums, means = self._are_totals(cells, as_means=False), self._are_totals(cells, as_means=True)
         named = means if next(filter(None, cells)).casefold().startswith(("mean", "average")) else sums
-        return list(map(or_, sums, means)) if any(named) else named
+        return list(map(or_, sums, means, strict=True)) if any(named) else named
 
     def _are_totals(self, cells: Sequence[str], *, as_means: bool) -> list[bool]:
         return [

@@ -7,15 +7,13 @@ The local locale is ignored, because the file may come from another machine.
 import math
 import re
 import tomllib
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
 from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.large_json import MAX_DEPTH, check_json_depth, too_deep
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 _ENCODINGS: Final = ("ascii", "utf_8", "utf_16", "utf_32", "cp1252")
 _PIECE: Final = 2**16
@@ -102,7 +100,7 @@ def parse_toml(data: bytes, what: str, field: str = "$") -> dict[str, Any]:
     return tables
 
 
-def parse_json(data: bytes, kind: type[T], what: str, field: str, expected: str = "the JSON that is needed") -> T:
+def parse_json[T](data: bytes, kind: type[T], what: str, field: str, expected: str = "the JSON that is needed") -> T:
     """Parse a JSON file as `kind`. Raises Refused, naming the line; it says that `what` is not `expected`."""
     data = as_utf8(data, what, field)
     if not data or data.isspace():

@@ -98,5 +98,5 @@ def _near_miss(path: Path) -> str | None:
             return "name a file in it"
         similar = (other for other in path.parent.iterdir() if name in {other.name.casefold(), other.stem.casefold()})
         return next((f"did you mean {other}?" for other in similar if other != path), None)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

@@ -2,16 +2,14 @@
 
 import asyncio
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from starlette.types import Receive
 
 from edgora.wire.errors import Refused
 
-T = TypeVar("T")
 
-
-async def unless_disconnected(work: Coroutine[Any, Any, T], receive: Receive) -> T:
+async def unless_disconnected[T](work: Coroutine[Any, Any, T], receive: Receive) -> T:
     """Await `work`. If the client disconnects first, cancel it and raise Refused, which nobody reads."""
 
     async def wait_for_disconnect() -> None:

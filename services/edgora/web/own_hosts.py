@@ -54,7 +54,7 @@ def _split_origins(text: str) -> Iterable[object]:
     for part in _LIST_OR_WORD.findall(text):
         try:
             yield from msgspec.json.decode(part, type=list)
-        except (msgspec.DecodeError, UnicodeError):
+        except msgspec.DecodeError, UnicodeError:
             yield part
 
 

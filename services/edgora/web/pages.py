@@ -4,9 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from operator import itemgetter
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 PAGE = 50
 """The default number of items on a page of a list."""
@@ -16,7 +14,7 @@ _MAX_TIES: Final = 10**4
 """Their product fits the 18 digits of a cursor."""
 
 
-def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tuple[list[T], str | None]:
+def page[T](items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tuple[list[T], str | None]:
     """Return up to `limit` items numbered below `cursor`, and the cursor of the next page (None on the last page).
 
     `items` yields (number, item), newest first.
@@ -27,7 +25,7 @@ def page(items: Iterable[tuple[int, T]], cursor: str | None, limit: int) -> tupl
     return [item for _, item in entries[:limit]], next_cursor
 
 
-def page_if_asked(
+def page_if_asked[T](
     items: Sequence[T], rank: Callable[[T], int], cursor: str | None, limit: int | None, *, reverse: bool = False
 ) -> tuple[list[T], str | None]:
     """Return a page of `items` in the order of `rank`, and the next cursor. Without `cursor` and `limit`, return all.

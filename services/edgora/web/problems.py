@@ -26,8 +26,6 @@ PROBLEM_JSON = "application/problem+json"
 _log = logging.getLogger("edgora.api")
 _encoder = msgspec.json.Encoder()
 
-_PHRASES = {413: "Request Entity Too Large", 422: "Unprocessable Entity"}
-"""Python 3.13 has renamed these, and the OpenAPI document is the same on every Python."""
 _JSON_FIX = "send well-formed JSON in UTF-8"
 _FIX_BY_KIND = {
     "missing": "add the field",
@@ -142,10 +140,7 @@ def _fix_of(field: str, kind: str, context: Mapping[str, Any]) -> str:
 def errors(*statuses: int) -> dict[int | str, dict[str, Any]]:
     """Return the `responses=` entries that declare a problem document for each of `statuses`."""
     content = {PROBLEM_JSON: {"schema": {"$ref": "#/components/schemas/Problem"}}}
-    return {
-        status: {"description": _PHRASES.get(status) or HTTPStatus(status).phrase, "content": content}
-        for status in statuses
-    }
+    return {status: {"description": HTTPStatus(status).phrase, "content": content} for status in statuses}
 
 
 def extra_response(status: int, model: type, description: str) -> dict[int | str, dict[str, Any]]:

@@ -367,5 +367,5 @@ def refusal_trouble(code: int, numbers: tuple[int, ...] = ()) -> Trouble:
     try:
         template = _lookup(code).trouble
         return Trouble(template.cause.format(*shown), template.fix.format(*shown))
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         return Trouble(f"refused with code {code}")

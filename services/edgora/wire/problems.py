@@ -76,7 +76,7 @@ def error_from_response(status: int, body: bytes, what: str) -> EdgoraError:
     """
     try:
         return error_from_problem(msgspec.json.decode(body, type=prepared(Problem)))
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         detail, fix = f"{what}: HTTP {status}", None
         if status == NotFound.status:
             return NotFound(detail)

@@ -9,9 +9,8 @@ from functools import reduce
 from importlib.machinery import PathFinder, SourceFileLoader
 from importlib.util import find_spec
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-T = TypeVar("T")
 JOBS = os.cpu_count() or 1
 
 
@@ -72,14 +71,14 @@ def processes(jobs: int = JOBS) -> ProcessPoolExecutor:
     return ProcessPoolExecutor(jobs, context, max_tasks_per_child=1)
 
 
-def results(running: Mapping[Future[T], str], told: Callable[[T], str]) -> dict[str, T]:
+def results[T](running: Mapping[Future[T], str], told: Callable[[T], str]) -> dict[str, T]:
     """What each hunt found, in the order in which they were begun. A line is printed as each ends."""
     for count, done in enumerate(as_completed(running), 1):
         print(f"[{count}/{len(running)}] {running[done]}: {told(done.result())}", flush=True)
     return {name: done.result() for done, name in running.items()}
 
 
-def hunt_all(
+def hunt_all[T](
     names: Iterable[str], hunt: Callable[[str], T], told: Callable[[T], str], jobs: int = JOBS
 ) -> dict[str, T]:
     with processes(jobs) as pool:

@@ -5,13 +5,11 @@ import inspect
 import time
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 
 from support.platforms import web
-
-T = TypeVar("T")
 
 
 def _longer(pause_s: float) -> float:
@@ -19,7 +17,7 @@ def _longer(pause_s: float) -> float:
     return pause_s * 1.05 if pause_s < 0.5 else pause_s
 
 
-def until(find: Callable[[], T], pause_s: float = 0.1) -> T:
+def until[T](find: Callable[[], T], pause_s: float = 0.1) -> T:
     """Return the first true value of `find`."""
     while not (found := find()):
         time.sleep(pause_s)
@@ -52,7 +50,7 @@ def until_healthy(urls: Iterable[str]) -> None:
         until(lambda url=url: is_healthy(url))
 
 
-async def eventually(find: Callable[[], T | Awaitable[T]], pause_s: float = 0.2) -> T:
+async def eventually[T](find: Callable[[], T | Awaitable[T]], pause_s: float = 0.2) -> T:
     """The same in an event loop. `find` may be asynchronous."""
     while True:
         found = find()

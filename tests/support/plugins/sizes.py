@@ -6,17 +6,14 @@ The quick size may have fewer seeds, smaller sizes and fewer combinations. It ha
 import os
 from collections.abc import Iterable, Sequence
 from itertools import product
-from typing import Any, TypeVar
-
-T = TypeVar("T")
-Number = TypeVar("Number", bound=float)
+from typing import Any
 
 
-def sized(quick: T, full: T) -> T:
+def sized[T](quick: T, full: T) -> T:
     return full if os.environ.get("TEST_SIZE") == "full" else quick
 
 
-def sampled(numbers: Iterable[Number], every: int = 2) -> list[Number]:
+def sampled[Number: float](numbers: Iterable[Number], every: int = 2) -> list[Number]:
     """Seeds or sizes for one check. The quick size has one of every few, and always the last."""
     whole = list(numbers)
     for each in whole:

@@ -2,31 +2,14 @@
 
 import asyncio
 import gc
-from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
 
 from edgora.adapters.background import BackgroundTasks
-from edgora.foundation.timeouts import shielded, within
+from edgora.foundation.timeouts import shielded
 from edgora.lab.platform_sim.idle_time import run_in_virtual_time
 from edgora.node.duties.duty import supervise
-
-
-async def test_late_work_is_cancelled_also_in_the_clean_up_of_a_cancelled_task():
-    asyncio.current_task().cancel()
-    with suppress(asyncio.CancelledError):
-        await asyncio.sleep(0)
-    late = asyncio.create_task(asyncio.Event().wait())
-    with pytest.raises(TimeoutError):
-        await within(late, 0.001)
-    assert late.cancelled()
-    assert await within(asyncio.sleep(0, "in time"), 60) == "in time"
-
-
-async def test_gathered_work_that_is_late_times_out():
-    with pytest.raises(TimeoutError):
-        await within(asyncio.gather(asyncio.Event().wait()), 0.001)
 
 
 def test_a_duty_whose_clean_up_fails_is_still_stopped():
@@ -43,7 +26,7 @@ def test_a_duty_whose_clean_up_fails_is_still_stopped():
         background = BackgroundTasks()
         task = background.start(supervise(SimpleNamespace(name="careless", run=run)))
         await asyncio.sleep(1)
-        await within(background.stop(), 60)
+        await asyncio.wait_for(background.stop(), 60)
         return task
 
     assert run_in_virtual_time(start_and_stop()).cancelled()

@@ -17,12 +17,11 @@ import traceback
 from asyncio.subprocess import PIPE, Process
 from collections.abc import Awaitable, Callable
 from functools import cache
-from typing import Any, BinaryIO, Self, TypeVar
+from typing import Any, BinaryIO, Self
 
 from edgora.foundation.gc_at_start import collect_seldom
 from edgora.wire.errors import EdgoraError, Unavailable
 
-T = TypeVar("T")
 _LENGTH = struct.Struct(">Q")
 
 
@@ -48,7 +47,7 @@ class ChildProcess:
             await asyncio.create_subprocess_exec(sys.executable, "-c", code, name, stdin=PIPE, stdout=PIPE, **options)
         )
 
-    async def call(
+    async def call[T](
         self, function: Callable[..., T], *arguments: object, on_message: Callable[[Any], Awaitable[None]] | None = None
     ) -> T:
         """Call the function in the child and return its result.

@@ -14,7 +14,7 @@ import time
 import warnings
 from collections.abc import Callable
 from functools import cache
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from edgora.allocator import papers
 from edgora.allocator.allocd.child import ChildDied, ChildProcess
@@ -30,7 +30,6 @@ from edgora.wire.errors import EdgoraError, Refused, Unavailable
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
-T = TypeVar("T")
 Round = RoundInstance | GrantsInstance
 PolicyAnswer = Allocation | GrantsPayload | Reason
 
@@ -207,7 +206,7 @@ class ProcessEngine:
         """Return `comparisons.describe_answer` of the policy's answer. Raises as `solve` does."""
         return await self._call(_DESCRIBE_MS, describe_answer, instance, answer, node)
 
-    async def _call(self, budget_ms: int, function: Callable[..., T], *arguments: object) -> T:
+    async def _call[T](self, budget_ms: int, function: Callable[..., T], *arguments: object) -> T:
         if self._child is None or self._busy_since is not None:
             raise Unavailable(f"the process of policy {self.policy} is not free")
         self._busy_since = time.monotonic()
@@ -223,14 +222,14 @@ class ProcessEngine:
         if self._child is not None:
             await self._child.kill()
 
-    async def _call_child(
+    async def _call_child[T](
         self, child: ChildProcess, budget_ms: int, function: Callable[..., T], arguments: tuple[object, ...]
     ) -> tuple[T] | None:
         """Return the function's result in a tuple. If the child dies or times out, start replacing it and return None."""
         try:
             async with asyncio.timeout((budget_ms + self._grace_ms) / 1000.0):
                 outcome = await child.call(function, *arguments)
-        except (TimeoutError, ChildDied):
+        except TimeoutError, ChildDied:
             self.lost += 1
             self._restart_task = asyncio.create_task(self._restart(child))
             return None
@@ -246,7 +245,7 @@ class ProcessEngine:
         while self._busy_since is not None:  # a successful `start` clears it
             try:
                 await self.start()
-            except (Refused, OSError):  # the policy started before, so the cause may be temporary, like low memory
+            except Refused, OSError:  # the policy started before, so the cause may be temporary, like low memory
                 await asyncio.sleep(_RETRY_S)
 
 

@@ -35,7 +35,6 @@ import msgspec
 
 from edgora.allocator.allocd.engine import Engine
 from edgora.allocator.registry import PolicyError
-from edgora.foundation.timeouts import within
 from edgora.ports.bus import (
     DECISIONS_TOPIC,
     Answer,
@@ -198,7 +197,7 @@ class AllocatorWorker:
             return
         wait_ms = request.budget_ms + (_GRANTS_GRACE_MS if self._role == "grants" else 0)
         try:
-            result = await within(self._engine.solve(request.instance, request.budget_ms), wait_ms / 1000.0)
+            result = await asyncio.wait_for(self._engine.solve(request.instance, request.budget_ms), wait_ms / 1000.0)
         except TimeoutError:
             result = Reason("LATE", self._engine.policy, (request.instance.round, wait_ms))
         except EdgoraError as error:
@@ -253,7 +252,9 @@ class AllocatorWorker:
             return Reason("BUSY", name, (number, busy_ms))
         left_ms = budget_ms - waited_ms
         try:
-            result = await within(self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0)
+            result = await asyncio.wait_for(
+                self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0
+            )
         except TimeoutError:
             return Reason("LATE", name, (number, budget_ms))
         except PolicyError:

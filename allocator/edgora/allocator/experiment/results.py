@@ -340,7 +340,7 @@ def _column(arrow: Any, values: Sequence[SettingValue]) -> Any:
     if not any(isinstance(value, list | dict) for value in values):
         try:
             return arrow.array(values)
-        except (arrow.ArrowException, OverflowError):
+        except arrow.ArrowException, OverflowError:
             if all(value is None or _is_number(value) for value in values):
                 return arrow.array([None if value is None else float(value) for value in values])  # type: ignore[arg-type]  # all are numbers
     return arrow.array([json.dumps(value) for value in values])

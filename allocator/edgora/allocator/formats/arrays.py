@@ -2,15 +2,13 @@
 
 from collections.abc import Mapping
 from dataclasses import fields
-from typing import Annotated, Any, NamedTuple, TypeVar
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 SMALLEST = 1e-15
 """The smallest positive quantity that a file may hold."""
@@ -66,7 +64,7 @@ def checked_array(
     try:
         has_booleans = np.asarray(values).dtype.kind == "b"  # first, so that a long list is in memory only once
         array = np.array(values, dtype=np.float64)
-    except (OverflowError, TypeError, ValueError):  # integers of hundreds of digits, text, rows of unequal length
+    except OverflowError, TypeError, ValueError:  # integers of hundreds of digits, text, rows of unequal length
         has_booleans, array = False, np.empty((0, 0))  # a wrong shape, which is refused below
     if broadcast and array.ndim == 0:
         array = np.full(shape, array)
@@ -88,7 +86,7 @@ def checked_array(
     return array
 
 
-def read_decision(kind: type[T], source: object, users: int, servers: int) -> T:
+def read_decision[T](kind: type[T], source: object, users: int, servers: int) -> T:
     """Build a decision of the dataclass `kind` from an object or a mapping.
 
     A decision is a plan whose fields are arrays with one entry per user. `assoc`, the user's server, must hold valid

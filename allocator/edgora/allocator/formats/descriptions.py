@@ -19,7 +19,7 @@ def _docstrings(kind: type) -> dict[str, str]:
         return {}
     try:
         [definition] = ast.parse(textwrap.dedent(inspect.getsource(kind))).body
-    except (OSError, TypeError, SyntaxError):  # it is built in, or was made while the program ran
+    except OSError, TypeError, SyntaxError:  # it is built in, or was made while the program ran
         return {}
     found = {}
     for statements in pairwise(getattr(definition, "body", ())):

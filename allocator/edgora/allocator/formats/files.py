@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, BinaryIO, Literal, TypeVar
+from typing import Any, BinaryIO, Literal
 
 import msgspec
 import numpy as np
@@ -53,7 +53,6 @@ __all__ = [
     "write_trace_arrays",
 ]
 
-T = TypeVar("T")
 
 _ERROR_PATH = re.compile(r"(?P<detail>.*?)(?: - at `\$(?P<path>[^`]*)`)?$", re.DOTALL)
 _JSON_START = re.compile(r"\s*+(?:(?://|```).*+\s*+)?(?:[{\[]|$)")
@@ -73,7 +72,7 @@ def unquote_integers(data: bytes) -> bytes:
     return b"".join((unquoted, data[end:])) if end else data
 
 
-def read_json(data: bytes, kind: type[T], what: str, *, in_pieces: bool = False) -> T:
+def read_json[T](data: bytes, kind: type[T], what: str, *, in_pieces: bool = False) -> T:
     """Decode a JSON document as `kind`. `what` names the document in error messages.
 
     With `in_pieces`, a large document is decoded as `long_lists.decode_in_pieces` does.
@@ -97,13 +96,13 @@ def read_json(data: bytes, kind: type[T], what: str, *, in_pieces: bool = False)
         raise Refused(_safe_line(detail), field="$") from None
 
 
-def read_checked(data: bytes, kind: type[T], what: str, check: Callable[[T], object]) -> T:
+def read_checked[T](data: bytes, kind: type[T], what: str, check: Callable[[T], object]) -> T:
     """Return a JSON document that passes `check`. A large one is checked first, with `LongList`s, and then built."""
     check(document := read_json(data, kind, what, in_pieces=True))
     return read_json(data, kind, what) if len(as_utf8(data, what)) > LARGE_BYTES else document
 
 
-def read_instance(
+def read_instance[T](
     data: bytes, kind: type[T], what: str, sizes: Mapping[str, str] | None = None, *, in_pieces: bool = False
 ) -> T:
     """Decode an instance from JSON, CSV or Parquet (see `spreadsheets`). `what` names it in error messages.
@@ -150,7 +149,7 @@ def _with_missing(refusal: Refused, given: Collection[str], kind: Any, what: str
     return Refused(f"{refusal.detail}; and {_are_missing(missing)}", field=refusal.field)
 
 
-def read_settings(settings: Settings, kind: type[T], what: str) -> T:
+def read_settings[T](settings: Settings, kind: type[T], what: str) -> T:
     """Convert `--set key=value` pairs to `kind`. Raises Refused naming a key that is unknown or has a bad value."""
     try:
         return msgspec.convert(from_numpy(dict(settings)), type=prepared(kind))

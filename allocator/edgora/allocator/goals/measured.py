@@ -4,13 +4,12 @@ import os
 import platform
 import time
 from collections.abc import Callable, Iterator, Sequence
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
 from edgora.allocator import papers
 
-T = TypeVar("T")
 Note = Callable[[str], None]
 """A callback that receives one-line progress messages."""
 
@@ -53,7 +52,7 @@ def goal_result(
     )
 
 
-def cpu_timed(work: Callable[..., T], *arguments: object) -> tuple[T, float]:
+def cpu_timed[T](work: Callable[..., T], *arguments: object) -> tuple[T, float]:
     """Call `work(*arguments)` and return its result and the CPU seconds it took."""
     began = time.process_time()
     return work(*arguments), time.process_time() - began

@@ -117,7 +117,7 @@ class Perceptron:
         try:
             network = cls({name: weight.astype(np.float32) for name, weight in weights.items()})
             is_valid = bool(np.isfinite(network(np.zeros((1, network.inputs), np.float32))).all())
-        except (KeyError, IndexError, ValueError):
+        except KeyError, IndexError, ValueError:
             is_valid = False
         if not is_valid:
             raise Refused(f"policy: the layers {prefix}.* do not fit each other", field="policy")

@@ -162,7 +162,7 @@ def policy_arrays(module: nn.Module, prefix: str, inputs: int) -> Arrays:
         expected = module(torch.from_numpy(probe)).reshape(len(probe), -1).numpy()
     try:
         computed = Perceptron(layers)(probe)
-    except (KeyError, ValueError):  # a layer has no bias, or the layers are no chain
+    except KeyError, ValueError:  # a layer has no bias, or the layers are no chain
         return arrays
     # float32 rounds a hundred times finer than this.
     if computed.shape != expected.shape or np.abs(computed - expected).max() > 1e-4 * np.abs(expected).max():

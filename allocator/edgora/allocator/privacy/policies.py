@@ -270,7 +270,7 @@ class Table(Uniform):
         shape = (instance.constants.K, instance.constants.fill_count, 2, 3)
         try:
             array = np.asarray(table, dtype=np.float64)
-        except (TypeError, ValueError, OverflowError):  # not numbers, ragged rows, or a huge integer
+        except TypeError, ValueError, OverflowError:  # not numbers, ragged rows, or a huge integer
             array = np.empty(0)
         if not instance.tabular or array.shape != shape or not ((array >= 0.0) & (array <= 1.0)).all():
             raise Refused(f"policy must be chances within 0..1 of shape {shape}", field="policy")

@@ -243,7 +243,7 @@ def git_commit() -> str | None:
     try:
         git(["git", "ls-files", "--error-unmatch", source.name])
         return git(["git", "describe", "--always", "--dirty", "--abbrev=12", "--exclude=*"]).strip()
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None
 
 

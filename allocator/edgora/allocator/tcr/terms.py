@@ -21,14 +21,12 @@ effective exponents vary a little with x.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.tcr.model import Instance
-
-T = TypeVar("T")
 
 PHI, FU, PU, G1, G2, B, PS = range(7)
 USER_ROWS = slice(FU, G1)
@@ -61,14 +59,14 @@ _ENERGIES = slice(12, 14)
 """The rows of the upload and download energies."""
 
 
-def concat_fields(parts: Sequence[T], axis: int = -1) -> T:
+def concat_fields[T](parts: Sequence[T], axis: int = -1) -> T:
     """Concatenate named tuples of arrays, field by field, along `axis`."""
     kind: Any = type(parts[0])
     result: T = kind(*(np.concatenate(arrays, axis) for arrays in zip(*parts, strict=True)))
     return result
 
 
-def index_fields(table: T, index: Any) -> T:
+def index_fields[T](table: T, index: Any) -> T:
     """Index the last axis of every array in a named tuple with `index`."""
     kind: Any = type(table)
     result: T = kind(*(array[..., index] for array in table))  # type: ignore[attr-defined]

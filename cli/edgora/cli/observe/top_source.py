@@ -8,7 +8,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 import msgspec
@@ -24,7 +24,6 @@ from edgora.wire.errors import EdgoraError, NotANode, Refused, Unavailable
 from edgora.wire.problems import error_from_response, is_from_stranger
 from edgora.wire.urls import NOT_A_NODE_FIX, redact
 
-T = TypeVar("T")
 TASKS_PER_STATE = 50
 """The maximum number of tasks to fetch for each state in UNDER_WAY, the states before a task ends."""
 RECENT_ROUNDS = 12
@@ -64,7 +63,7 @@ class NodePoller:
         picture = await self._with_failover(self._fetch_picture)
         return msgspec.structs.replace(picture, says=tuple(self.says))  # includes a failover during this poll
 
-    async def get(self, path: str, kind: type[T]) -> T:
+    async def get[T](self, path: str, kind: type[T]) -> T:
         """Fetch a resource from the first node that answers. Raises that node's error on HTTP 400, 404 or 422."""
 
         async def request(url: str) -> T:
@@ -74,7 +73,7 @@ class NodePoller:
 
     # ---- failover
 
-    async def _with_failover(self, request: Callable[[str], Coroutine[Any, Any, T]]) -> T:
+    async def _with_failover[T](self, request: Callable[[str], Coroutine[Any, Any, T]]) -> T:
         """Call `request` with the current node, then with the others until one answers. Record a failover in `says`."""
         first = self._current or self._nodes[0]
         start = self._nodes.index(first)
@@ -96,7 +95,7 @@ class NodePoller:
 
     # ---- requests
 
-    async def _fetch(self, url: str, path: str, kind: type[T]) -> T:
+    async def _fetch[T](self, url: str, path: str, kind: type[T]) -> T:
         try:
             reply = await self._http.get(url + path, timeout=self._timeout_s)
         except (httpx2.HTTPError, httpx2.StreamError, httpx2.InvalidURL, OSError) as error:
@@ -200,7 +199,7 @@ class NodePoller:
         return StatusProbe(url=redact(url), server=status.server, status=status, problem=None)
 
 
-def query_nodes(nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:
+def query_nodes[T](nodes: list[str] | None, timeout_s: float, fetch: Callable[[NodePoller], Awaitable[T]]) -> T:
     """Run `fetch` against the given nodes, or else the local ones, and block until it has returned."""
 
     async def run() -> T:

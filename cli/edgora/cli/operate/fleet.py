@@ -14,7 +14,6 @@ from edgora.cli.options import GenesisId, NodeUrls, ScenarioFile, ScenarioOverri
 from edgora.cli.output import CommandResult, cli_command, progress
 from edgora.cli.waiting import retry_until_available
 from edgora.foundation.stopping import until_interrupted
-from edgora.foundation.timeouts import within
 
 _SERVERS_S, _PLATFORM_START_S = 120.0, 600.0
 """How long a fleet waits for servers. One inside the deployment starts with them, perhaps on a small machine."""
@@ -139,7 +138,7 @@ def fleet(
         enough = until_interrupted(_say_ending)
         progress.out(f"{per_minute:g} tasks a minute follow in {delay_s:.0f} s; Ctrl-C ends it", highlight=False)
         with contextlib.suppress(TimeoutError):
-            await within(enough.wait(), delay_s)
+            await asyncio.wait_for(enough.wait(), delay_s)
         wallets = [Wallet.generate() for _ in range(config.fleet.ues)]
         hour = msgspec.structs.replace(config, seed=config.seed + 1, plan=Refunds(cancelled=0, expired=0))
         while not enough.is_set():

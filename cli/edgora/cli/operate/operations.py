@@ -5,7 +5,7 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from edgora.wire.consortium.genesis import Genesis
 
 
-T = TypeVar("T")
-
 Homes = Annotated[
     Path | None,
     typer.Option("--homes", help="Folder with the secret keys, in node<i>/ and deployer/. Default: --folder."),
@@ -51,7 +49,7 @@ def _unless_silent(context: typer.Context, rpc: str) -> str:
         return rpc
     try:
         _on_chain(rpc, bytes(20), lambda chain: chain.chain_id(), timeout_s=0)
-    except (EdgoraError, ImportError):
+    except EdgoraError, ImportError:
         progress.out("the chain of ETH_RPC_URL does not answer, so its id and rules are not checked", highlight=False)
         return ""
     return rpc
@@ -270,7 +268,7 @@ def check_and_list_needs(rpc: str, founded: "Genesis") -> "list[Need]":
     return _on_chain(rpc, founded.market_address, read) if rpc else []
 
 
-def _on_chain(
+def _on_chain[T](
     rpc: str, market: bytes, work: "Callable[[RpcChain], Awaitable[T]]", timeout_s: float = STARTUP_WAIT_S
 ) -> T:
     """Wait until the chain answers, and return the result of `work` on it."""
@@ -299,7 +297,7 @@ def _node_urls(option: str, values: list[str] | None, scenario: "Scenario") -> l
     ports = scenario.ports
     try:
         return [pattern.format(i=i, port=ports.api + i * ports.api_step) for i, pattern in enumerate(per_node)]
-    except (KeyError, IndexError, ValueError):
+    except KeyError, IndexError, ValueError:
         raise Refused(f"--{option} {patterns[0]}: only {{i}} and {{port}} may stand in braces", field=option) from None
 
 

@@ -194,7 +194,7 @@ def parse_value(text: str) -> object:
     """Parse a setting's value as JSON. If it is not JSON, return the text unchanged."""
     try:
         return msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError, UnicodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeError:
         return text
 
 

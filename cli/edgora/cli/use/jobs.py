@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import typer
 from typer.core import TyperCommand, TyperOption
@@ -16,8 +16,6 @@ from edgora.client.tools import LIMITS, parse_bytes
 from edgora.foundation.systems import shell_line
 from edgora.kernels import names
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 _WORDS: Final = "edgora.words"
 _PROGRAM: Final = "Your own program"
@@ -186,7 +184,7 @@ def words_of(context: typer.Context) -> Sequence[str]:
     return words
 
 
-def takes_job(command: Callable[..., T]) -> Callable[..., T]:
+def takes_job[T](command: Callable[..., T]) -> Callable[..., T]:
     """Let typer see the fields of `SubmitOptions` in place of a command's first parameter."""
     signature = inspect.signature(command)
     kind = inspect.Parameter.POSITIONAL_OR_KEYWORD

@@ -4,13 +4,11 @@ import functools
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass, fields
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import typer
 
 from edgora.client.tools import LIMITS, Limits
-
-T = TypeVar("T")
 
 
 def limit_option(name: str, text: str, metavar: str | None = None) -> Any:
@@ -84,7 +82,7 @@ def parameters_of(options: type[LimitOptions]) -> list[inspect.Parameter]:
     return [inspect.Parameter(each.name, kind, default=each.default, annotation=each.type) for each in fields(options)]
 
 
-def takes_limits(command: Callable[..., T]) -> Callable[..., T]:
+def takes_limits[T](command: Callable[..., T]) -> Callable[..., T]:
     """Let typer see the fields of `LimitOptions` in place of a command's first parameter."""
     signature = inspect.signature(command)
 

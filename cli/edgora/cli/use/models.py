@@ -101,7 +101,7 @@ def _inputs(file: "ModelFile", axes: Mapping[str, str], given: Mapping[str, str]
     for name, path in given.items():
         try:
             arrays[name] = np.load(path, allow_pickle=False)
-        except (ValueError, EOFError):
+        except ValueError, EOFError:
             raise Refused(f"{path} is not an array as numpy.save writes it", field="input") from None
     for info in file.inputs:
         pairs = zip(info.shape or (), getattr(arrays.get(info.name), "shape", ()), strict=False)

@@ -6,7 +6,7 @@ from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from edgora.adapters.chain.rpc_chain import RpcChain
     from edgora.wire.consortium.genesis import Genesis
 
-
-T = TypeVar("T")
 
 _NO_CAP_GWEI = 10**18
 """A person is shown each cost, and must be able to take their money back whatever gas costs."""
@@ -87,7 +85,7 @@ class ContractSession:
         # The folder keeps a signed transaction until it is mined, so that an interrupted run can resume it.
         self._payer = Payer(chain, key, edgora_home() / "sending", _print_progress)
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Block until a coroutine, such as a query of `chain`, has finished, and return its result."""
         return self._runner.run(coroutine)
 

@@ -38,7 +38,7 @@ def genesis_of_map(proof: Path) -> str:
     with proof.open("rb") as file:
         try:
             return msgspec.json.decode(open_text(file).readline(_MAX_HEADER_CHARS), type=prepared(Header)).genesis
-        except (msgspec.DecodeError, RecursionError, Refused):
+        except msgspec.DecodeError, RecursionError, Refused:
             return ""
 
 

@@ -154,7 +154,7 @@ def _differing_files(folder: Path) -> Callable[[Header, Part, bytes], Iterator[s
     def saved(name: str, kernel: str) -> bytes | None:
         try:
             return to_kernel_output(kernel, read_file(folder / name, RUNTIMES[WASI].file_bytes, "out_dir"))
-        except (ValueError, EdgoraError):
+        except ValueError, EdgoraError:
             return None
 
     def is_same(header: Header, part: Part, name: str, output: bytes) -> bool:

@@ -23,7 +23,7 @@ def hold_money(session: Session, offer: Offer) -> Flow[None]:
     fee = highest_fee(session, offer.flags)
     try:
         session.budget.hold(task, offer, fee)
-    except (BudgetHeld, BudgetSpent):
+    except BudgetHeld, BudgetSpent:
         yield from update_budget(session)
         session.budget.hold(task, offer, fee)
 

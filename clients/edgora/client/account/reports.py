@@ -4,7 +4,6 @@ from collections import Counter
 from collections.abc import Callable, Hashable
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, published_url, server_url
 from edgora.client.keys.trust import hex0x
@@ -14,14 +13,12 @@ from edgora.client.network.steps import Flow, Http, Pause, Together
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, NoRoute, NotFound
 
-T = TypeVar("T", bound=Hashable)
-
 _PAUSES_MS = (0, 500, 2_000)
 """Validators may be a block behind the node that has reported the state."""
 _TIMEOUT_MS = 5_000
 
 
-def agreed_report(
+def agreed_report[T: Hashable](
     session: Session, task: bytes, read: Callable[[rest.Task], T | None], *, if_unknown: T | None = None
 ) -> Flow[T | None]:
     """Return what `read` finds in the answers of f + 1 validators alike, or None.

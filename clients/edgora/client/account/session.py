@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, replace
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from edgora.client.account.budget import Budget
 from edgora.client.account.sellers import advertisers
@@ -65,7 +65,6 @@ __all__ = [
     "why",
 ]
 
-T = TypeVar("T")
 
 _RETRY_PAUSE_MS, _MAX_RETRY_PAUSE_MS = 300, 3_000
 _WAIT_PER_PAUSE = 4
@@ -385,7 +384,7 @@ def _wait_message(cause: errors.Unavailable) -> str:
     return SILENCE_MESSAGE if isinstance(cause, errors.NoAnswer) else cause.detail.partition("; since ")[0]
 
 
-def retry_unavailable(session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+def retry_unavailable[T](session: Session, make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     """Run `make_flow()`, retry with growing pauses while it raises Unavailable, and report the reason as progress.
 
     After `patience_ms`, raise the lack of a quorum if that is the cause, and otherwise the last error. If no node has

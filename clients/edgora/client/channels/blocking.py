@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from queue import Empty, SimpleQueue
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from edgora.client.channels.asynchronous import MAX_UNDER_WAY, ChannelBase
 from edgora.client.channels.dispatch import Dispatcher
@@ -22,10 +22,8 @@ from edgora.client.raising import fix_shown
 from edgora.foundation.systems import IS_WINDOWS
 from edgora.wire.errors import Refused
 
-T = TypeVar("T")
 
-
-async def in_own_thread(run: Callable[[Flow[T]], T], steps: Flow[T]) -> T:
+async def in_own_thread[T](run: Callable[[Flow[T]], T], steps: Flow[T]) -> T:
     """Perform a flow by the blocking client. The thread is a daemon, so that Ctrl-C does not wait for a long poll."""
     result = Future[T]()
     result.set_running_or_notify_cancel()
@@ -49,7 +47,7 @@ class LoopThread:
         self._thread = threading.Thread(target=self._loop.run_forever, name="edgora channel", daemon=True)
         self._thread.start()
 
-    def start(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     async def others_ended(self) -> None:
@@ -136,11 +134,11 @@ class Channel(ChannelBase):
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         self.close(is_interrupted=kind is not None)
 
-    def _start(self, work: Callable[[], Coroutine[Any, Any, T]]) -> Future[T]:
+    def _start[T](self, work: Callable[[], Coroutine[Any, Any, T]]) -> Future[T]:
         self._calls.require_open()
         return self._loop.start(work())
 
-    def _send(
+    def _send[T](
         self, args: tuple[Any, ...], kwargs: Mapping[str, Any], call: Callable[[Sequence[Unit]], Coroutine[Any, Any, T]]
     ) -> Future[T]:
         async def call_in_time() -> T:
@@ -172,13 +170,13 @@ class Channel(ChannelBase):
             whole.cancel()
 
 
-def _next_of(queue: SimpleQueue[T]) -> T:
+def _next_of[T](queue: SimpleQueue[T]) -> T:
     while True:
         with suppress(Empty):
             return queue.get(timeout=wait_s())
 
 
-def _awaited(future: Future[T]) -> T:
+def _awaited[T](future: Future[T]) -> T:
     try:
         while (IS_WINDOWS or is_bounded()) and not future.done():
             wait([future], wait_s())

@@ -98,7 +98,7 @@ class PackCarrier:
         if first.trace is not None and not first.trace.is_wanted:
             first.fail(NotSent())
             return 0
-        has_limits = all(map(operator.le, first.sizing.wanted(first.unit), self.limits))
+        has_limits = all(map(operator.le, first.sizing.wanted(first.unit), self.limits, strict=True))
         try:
             count, encoded = 1, self.form.encode(first.unit, self.limits, self.unix_ms())
             # A native start is paid, so one that was ordered ahead waits for a call.

@@ -105,9 +105,7 @@ def _agrees(pack: Pack, again: Pack, count: int, shown: int, agree: Agree) -> bo
             return (
                 batch is not None
                 and len(ours) == len(theirs)
-                and all(
-                    starmap(lambda one, other: one == other or agree(batch, one, other), zip(ours, theirs, strict=True))
-                )
+                and all(map(lambda one, other: one == other or agree(batch, one, other), ours, theirs, strict=True))
             )
         return False
 

@@ -24,7 +24,6 @@ from edgora.client.tasks.losses import confirm_loss
 from edgora.client.tasks.sources import bring_files
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_cancel
-from edgora.foundation.timeouts import within
 from edgora.outbound.websocket import Socket
 from edgora.wire.errors import EdgoraError, Unavailable
 from edgora.wire.ledger.blocks import max_faulty
@@ -188,7 +187,7 @@ class Packs:
             async with AsyncExitStack() as unused:
                 unused.push_async_callback(socket.close)
                 try:
-                    greeting = decode_greeting(await within(socket.receive(), self._on_this_link(_FILING_S)))
+                    greeting = decode_greeting(await asyncio.wait_for(socket.receive(), self._on_this_link(_FILING_S)))
                 except TimeoutError:
                     break
                 if greeting.state == "ready" and self._is_common(greeting.engine, pack.ticket.offer.runtime, sellers):

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import chain, islice, takewhile
-from typing import Generic, Literal, NamedTuple, Protocol, TypeVar
+from typing import Literal, NamedTuple, Protocol
 
 from edgora.client.maps.sizing import Unit
 from edgora.client.tasks.losses import Losses
@@ -38,11 +38,7 @@ class Call(Protocol):
     def fail(self, error: Exception) -> None: ...
 
 
-C = TypeVar("C", bound=Call)
-C_contra = TypeVar("C_contra", bound=Call, contravariant=True)
-
-
-class Carrier(Protocol[C_contra]):
+class Carrier[C_contra: Call](Protocol):
     """What a schedule needs of a pack."""
 
     @property
@@ -91,7 +87,7 @@ class _Supply(Enum):
 
 
 @dataclass(slots=True, eq=False)
-class Slot(Generic[C]):
+class Slot[C: Call]:
     """A pack with the groups of calls that it owes."""
 
     carrier: Carrier[C]
@@ -119,14 +115,14 @@ class Slot(Generic[C]):
         return bool(self.sent) and not any(call.is_done for call in self.sent[0])
 
 
-class Action(NamedTuple, Generic[C]):
+class Action[C: Call](NamedTuple):
     """To order a pack for such a unit, to have a pack filed, or to cancel its task."""
 
     verb: Literal["order", "end", "cancel"]
     subject: Unit | Slot[C]
 
 
-class Schedule(Generic[C]):
+class Schedule[C: Call]:
     """The calls and packs of one channel. Invariant: at most one pack is CURRENT, and at most one is SPARE."""
 
     def __init__(self) -> None:

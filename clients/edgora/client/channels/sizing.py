@@ -47,7 +47,7 @@ _AT_LIMIT = frozenset((ResultCode.OUT_OF_FUEL, ResultCode.MEMORY, ResultCode.OUT
 
 
 def _larger(one: AttemptLimits, other: AttemptLimits) -> AttemptLimits:
-    return AttemptLimits(*map(max, one, other))
+    return AttemptLimits(*map(max, one, other, strict=True))
 
 
 class Sizing:
@@ -70,7 +70,7 @@ class Sizing:
         """Return the least limits of a pack in which the unit may come last."""
         fuel, pages, size = unit.limits or (0, 0, 0)
         wanted = _larger(self._least, AttemptLimits(2 * (fuel + 2 * START_FUEL), pages, 3 * max(size, unit.size)))
-        return AttemptLimits(*map(min, wanted, self._top))
+        return AttemptLimits(*map(min, wanted, self._top, strict=True))
 
     def learn(self, pack: Pack, open_s: float, /) -> bool:
         """Note a pack's latest answer, so long after its first call. Return whether its fuel calls for the next pack."""
@@ -128,7 +128,7 @@ class Sizing:
             fuel = NATIVE_MS * FUEL_PER_MS * _NATIVE_CALLS
             first = AttemptLimits(0, first.memory_pages, 0)
         roomy = AttemptLimits(fuel, 2 * first.memory_pages if unit.limits else 0, self._bytes)  # for a larger item
-        rung = AttemptLimits(*map(min, _larger(wanted, _larger(first, roomy)), self._top))
+        rung = AttemptLimits(*map(min, _larger(wanted, _larger(first, roomy)), self._top, strict=True))
         left = packs.spending.left
         try:
             return *await self._order_within(unit, rung, left, is_alone=is_alone), rung

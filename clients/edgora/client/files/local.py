@@ -158,7 +158,7 @@ class LocalFile:
         if self.size > _MAX_BYTES:
             detail = f"{self.label} has {self.size:,} bytes; at most {_MAX_BYTES:,} are allowed"
             raise TooLarge(detail, field="file", fix="split the work into several tasks")
-        self.entries = tuple(map(Entry, names, self._offsets, sizes))
+        self.entries = tuple(map(Entry, names, self._offsets, sizes, strict=True))
         self.empty_folders = tuple(name for name in empty_folders if name)
         identities = list(map(_identity, self._parts))
         self.stamp = sha256(encode(("fingerprint", public, names, self.empty_folders, identities))).digest()
@@ -228,7 +228,7 @@ class LocalFile:
             if self.may_change:
                 return self.current() is not self
             return any(Version.of(part.path.stat()) != part.version for part in self._on_disk)
-        except (OSError, Refused):
+        except OSError, Refused:
             return True
 
     def wait_until_settled(self) -> None:

@@ -95,7 +95,7 @@ class Places:
         try:
             report = msgspec.json.decode(written.get(_REPORT, b"{}"), type=prepared(Report))
             unsaved = self.outputs.save(asked, report, unasked, user, has_raised=has_raised)
-        except (msgspec.DecodeError, UnicodeError):
+        except msgspec.DecodeError, UnicodeError:
             raise Refused(f"the server's report on the files of {user} cannot be read", field="outputs") from None
         except Refused as error:
             error.field = "outputs"

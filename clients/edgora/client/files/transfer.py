@@ -1,12 +1,10 @@
 """What uploads and downloads share: how many chunks travel at once, and how progress is told."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from edgora.client.network.steps import Flow, InThread, Now, Tell
 from edgora.wire.tasks.files import MAX_RUN_CHUNKS, reuse_chunk_memory, run_from
 
-T = TypeVar("T")
 CHUNK_TIMEOUT_MS = 20_000
 """How long the transfer of a chunk may stand still."""
 _REQUESTS = 4
@@ -15,7 +13,7 @@ _QUICK_MS, _SLOW_MS = 1_000, 4_000
 _TELL_EVERY_MS = 250
 
 
-def in_thread(call: Callable[[], T]) -> Flow[T]:
+def in_thread[T](call: Callable[[], T]) -> Flow[T]:
     result: T = yield InThread(call)
     return result
 

@@ -10,6 +10,7 @@ import functools
 import inspect
 import sys
 import typing
+from annotationlib import Format, get_annotations
 from collections.abc import Collection
 from contextlib import suppress
 from enum import Enum, Flag
@@ -42,19 +43,15 @@ def _is_named_tuple(kind: type) -> bool:
 
 
 def annotations_of(target: Any) -> dict[str, Any]:
-    """Return the annotations of a function or class. Python 3.14 evaluates them only now, and they may name what is not there."""
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format, get_annotations
-
-        try:
-            return get_annotations(target)
-        except Exception:  # whatever an expression raises that has never run
-            texts = get_annotations(target, format=Format.STRING)
-        with suppress(Exception):
-            hints = get_annotations(target, format=Format.FORWARDREF)
-            return {name: texts[name] if "ForwardRef(" in repr(hint) else hint for name, hint in hints.items()}
-        return texts
-    return inspect.get_annotations(target)  # type: ignore[unreachable]  # mypy checks for 3.14
+    """Return the annotations of a function or class. They are evaluated only now, and may name what is not there."""
+    try:
+        return get_annotations(target)
+    except Exception:  # whatever an expression raises that has never run
+        texts = get_annotations(target, format=Format.STRING)
+    with suppress(Exception):
+        hints = get_annotations(target, format=Format.FORWARDREF)
+        return {name: texts[name] if "ForwardRef(" in repr(hint) else hint for name, hint in hints.items()}
+    return texts
 
 
 def portable_annotations(annotations: dict[str, Any]) -> dict[str, Any]:

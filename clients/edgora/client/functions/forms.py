@@ -81,7 +81,7 @@ def private(owner: Any, name: str) -> Any:
     """Return what a library does not promise to keep, from an object or a module's name. Raises Refused if it is gone."""
     try:
         return getattr(import_module(owner) if isinstance(owner, str) else owner, name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         place = owner if isinstance(owner, str) else f"{type(owner).__module__}.{type(owner).__name__}"
         top = place.partition(".")[0]
         version = getattr(sys.modules.get(top), "__version__", "(not installed)")

@@ -12,7 +12,7 @@ _sent: dict[int, tuple[object, bytes]] = {}
 def _state_of(value: object) -> bytes:
     try:
         return sha256(repr(value).encode() if type(value).__module__ == "itertools" else pickle.dumps(value)).digest()
-    except (pickle.PicklingError, TypeError, AttributeError):  # as for a local class
+    except pickle.PicklingError, TypeError, AttributeError:  # as for a local class
         return repr(getattr(value, "__dict__", None)).encode()
 
 

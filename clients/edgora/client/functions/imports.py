@@ -14,19 +14,17 @@ from typing import Literal, NamedTuple
 
 from edgora.client.functions.array_uses import names_used_as_numpy
 from edgora.wire.errors import Refused
-from edgora.wire.tasks.missing_modules import LEFT_OUT, ONLY_NATIVE, REMOVED
+from edgora.wire.tasks.missing_modules import LEFT_OUT, ONLY_NATIVE
 
 _THREADS = "the sandbox has one thread", ""
 _PROCESSES = "a task cannot start a process", "let `map` spread the work"
 _NETWORK = "a task has no network", "do that part at home, and pass the data as an argument or by files="
 _MISSING = "the servers' Python lacks this C extension", "do that part at home"
 _NATIVE = "the sandbox's Python lacks this C extension", ""
-_REMOVED = "the servers' Python 3.14 no longer has it", "use a package instead"
 _CANNOT_RUN = {
     name: why
     for why, names in {  # a later reason replaces an earlier one
         _MISSING: " ".join(LEFT_OUT),
-        _REMOVED: " ".join(REMOVED),
         _NATIVE: " ".join(ONLY_NATIVE)
         + " _bz2 _lzma hashlib.pbkdf2_hmac hashlib.scrypt _hashlib.pbkdf2_hmac _hashlib.scrypt",
         _THREADS: "threading _thread.start_new_thread concurrent.futures.ThreadPoolExecutor concurrent.futures.thread "
@@ -262,9 +260,7 @@ def check_name(path: str, user: str, uses: Uses | None = None, *, is_native: boo
     names = path.split(".")
     for count in range(1, len(names) + 1):
         if (found := _CANNOT_RUN.get(".".join(names[:count]))) is not None:
-            if (found is _REMOVED and origin_of(names[0]) != "standard") or (
-                found in {_NATIVE, _THREADS} and is_native
-            ):
+            if found in {_NATIVE, _THREADS} and is_native:
                 return
             if found in {_NATIVE, _THREADS}:
                 raise NeedsNative(f"{user} uses {path}, but {found[0]}")
@@ -288,7 +284,7 @@ def spec_of(top: str) -> ModuleSpec | None:
     """Find a top-level module without running it."""
     try:
         return find_spec(top)
-    except (ImportError, ValueError):  # a module that was made by hand has no spec
+    except ImportError, ValueError:  # a module that was made by hand has no spec
         return None
 
 

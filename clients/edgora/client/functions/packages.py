@@ -164,7 +164,7 @@ class Packages:
     def _add_named(self, name: str) -> None:
         try:
             wanted = Requirement(name)
-        except (InvalidRequirement, TypeError):
+        except InvalidRequirement, TypeError:
             raise Refused(f"{name!r} is not the name of a package", field="packages") from None
         origin = origin_of(wanted.name) if wanted.name.isidentifier() else "missing"
         if origin == "standard":
@@ -226,7 +226,7 @@ def _runs_without_extensions(imported: tuple[str, ...]) -> bool:
         probe = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_PROBE_TIMEOUT_S, check=False
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return False
     return probe.returncode == 0
 

@@ -40,7 +40,7 @@ class Call(NamedTuple):
 
 
 def _lock(lock: Any) -> Any:
-    if not repr(lock).startswith("<unlocked"):  # an RLock has no `locked` before Python 3.14
+    if lock.locked():
         raise TypeError("a lock is held")
     return classes.lock, (type(lock).__name__ == "RLock",)
 

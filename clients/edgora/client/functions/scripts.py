@@ -54,9 +54,9 @@ def _own_modules(script: Path, packages: Packages, *, accepts_differences: bool)
         try:
             tree = parse_quietly(read_file(file, _MAX_SOURCE_BYTES, "FILE"))
             uses = uses_of(tree, may_skip_functions=file is not pending[0])
-        except (SyntaxError, ValueError):  # it may be for the servers' newer Python, which has the last word
+        except SyntaxError, ValueError:  # it may be for the servers' newer Python, which has the last word
             continue
-        except (RecursionError, MemoryError):  # the second is how Python's parser reports a full stack
+        except RecursionError, MemoryError:  # the second is how Python's parser reports a full stack
             raise Refused(f"{file} is nested too deeply for Python", field="FILE") from None
         libraries = {statement.module.partition(".")[0] for statement in uses.imports}
         for difference in () if accepts_differences else locale_differences(uses.mentions, libraries):

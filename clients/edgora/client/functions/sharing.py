@@ -65,7 +65,7 @@ class SentObjects:
             if id(each) in self._states and id(each) not in seen and id(each) not in unchanged:
                 seen.add(id(each))
                 (before, old_sum), (parts, checksum) = self._states[id(each)], _state(each)
-                if (len(before), old_sum) != (len(parts), checksum) or not all(map(is_, before, parts)):
+                if (len(before), old_sum) != (len(parts), checksum) or not all(map(is_, before, parts, strict=True)):
                     return None
                 pending += parts
         unchanged |= seen

@@ -490,7 +490,6 @@ class _Reader:
             kind = self._classes[of(int, key)]
         elif (top := module.partition(".")[0]) in _EXCEPTION_MODULES or top in self._sent.packages:
             kind = getattr(sys.modules.get(module), "__dict__", {}).get(name)
-            kind = re.error if (module, name) == ("re", "PatternError") else kind  # its name since Python 3.13
         is_exception = isinstance(kind, type) and issubclass(kind, Exception)
         return cast("type[Exception]", kind) if is_exception and instances.can_allocate(kind) else None
 

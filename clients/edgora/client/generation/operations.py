@@ -62,7 +62,7 @@ class Generation:
             raise Refused(f"{self.skill} cannot keep to a deadline", field="deadline", fix=fix)
         return replace(self, model=str(self.model or self.skill), limits=limits)
 
-    async def chat(self, request: ChatRequest) -> AsyncGenerator[str | ChatReply, None]:
+    async def chat(self, request: ChatRequest) -> AsyncGenerator[str | ChatReply]:
         """Yield the pieces of the text, and at last the whole reply."""
         exchange = Exchange(request.call, self.on_cost)
         async with self._channel() as near, aclosing(_pieces(near, exchange)) as pieces:
@@ -187,7 +187,7 @@ class Generation:
             return self.new_channel(partial(Dispatcher, work=work, budget=budget, audit=audit, on_cost=work.note_cost))
 
 
-async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str, None]:
+async def _pieces(near: Any, exchange: Exchange) -> AsyncGenerator[str]:
     if isinstance(near, AsyncChannel):
         async with aclosing(near(exchange)) as pieces:
             async for piece in pieces:

@@ -84,7 +84,7 @@ class Recording:
         if not self.seconds:
             raise Refused(f"{self._name} has no sound that can be read", field="file", fix=_FIX)
 
-    def windows(self) -> Generator[AudioWindow, None, None]:
+    def windows(self) -> Generator[AudioWindow]:
         start, waiting = 0, bytearray()
         for samples in self._decoded():
             waiting += samples

@@ -62,7 +62,7 @@ class ChatStream:
 
     def __init__(
         self,
-        pieces: AsyncGenerator[str | ChatReply, None],
+        pieces: AsyncGenerator[str | ChatReply],
         *,
         blocks: bool,
         bound: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,

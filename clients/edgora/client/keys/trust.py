@@ -9,7 +9,7 @@ keys). A dishonest node can therefore withhold such a statement, but cannot forg
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from edgora.crypto import seal
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
@@ -49,8 +49,6 @@ __all__ = [
     "salted_digest",
     "unhex",
 ]
-
-P = TypeVar("P", TxProof, ReceiptProof)
 
 
 class StatedProof(Protocol):
@@ -422,7 +420,7 @@ def _advert_of(terms: ServerTerms) -> rest.Advert | None:
     )
 
 
-def _decode_proof(item: StatedProof, kind: type[P]) -> P:
+def _decode_proof[P: (TxProof, ReceiptProof)](item: StatedProof, kind: type[P]) -> P:
     try:
         return decode(unhex(item.proof), kind)
     except WireError as error:

@@ -176,6 +176,6 @@ async def _zip(iterables: Sequence[Iterable[Any] | AsyncIterable[Any]]) -> Async
         for source in sources:
             try:
                 row.append(await anext(source) if isinstance(source, AsyncIterator) else next(source))
-            except (StopIteration, StopAsyncIteration):
+            except StopIteration, StopAsyncIteration:
                 return
         yield tuple(row)

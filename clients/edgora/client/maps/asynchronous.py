@@ -5,7 +5,7 @@ from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Callab
 from contextlib import suppress
 from contextvars import Context
 from types import TracebackType
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from edgora.client.account.session import Session
 from edgora.client.deadlines import asyncio_bound
@@ -21,8 +21,7 @@ from edgora.client.tasks.transactions import post_cancel
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.wire.errors import EdgoraError, RuleRefused
 
-T = TypeVar("T")
-_Pairs = AsyncGenerator[tuple[int, Any], None]
+_Pairs = AsyncGenerator[tuple[int, Any]]
 
 
 class AsyncMaps:
@@ -112,7 +111,7 @@ class AsyncMaps:
             raise failure
 
 
-class AsyncMap(Generic[T]):
+class AsyncMap[T]:
     """The results of `AsyncClient.map`, for one `async for`. Nothing is sent before the first is asked for."""
 
     def __init__(self, maps: AsyncMaps, driver: Driver, items: Iterable[Any] | AsyncIterable[Any]) -> None:

@@ -11,7 +11,7 @@ from contextvars import Context, copy_context
 from functools import partial
 from queue import Empty, SimpleQueue
 from types import TracebackType
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self
 from weakref import WeakSet
 
 from edgora.client.account.session import Session
@@ -26,7 +26,6 @@ from edgora.client.shell import now_ms
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.wire.errors import EdgoraError
 
-T = TypeVar("T")
 Source = Callable[[int], Pulled]
 
 _STOP_S = 30
@@ -138,7 +137,7 @@ def _await_all_cancellations() -> None:
         maps.await_cancellations()
 
 
-class Map(Generic[T]):
+class Map[T]:
     """The results of `map`, to iterate over once. Nothing is sent before the first is asked for."""
 
     def __init__(self, maps: Maps, driver: Driver, source: Source, posted: SimpleQueue[Any] | None = None) -> None:
@@ -189,9 +188,7 @@ def pull_from(items: Iterator[Any], most: int) -> Pulled:
     return Pulled(pulled)
 
 
-def _perform(
-    maps: Maps, driver: Driver, source: Source, posted: SimpleQueue[Any]
-) -> Generator[tuple[int, Any], None, None]:
+def _perform(maps: Maps, driver: Driver, source: Source, posted: SimpleQueue[Any]) -> Generator[tuple[int, Any]]:
     def spawn(flow: Flow[Any]) -> None:
         def run() -> None:
             try:

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from edgora.client.account.budget import NamedBill
 from edgora.client.account.sellers import advertisers
@@ -37,8 +37,6 @@ from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.units import ceil_div
-
-T = TypeVar("T")
 
 SLICE_MS = 50
 """How long items are read, or results handed over, before the tasks are looked after again."""
@@ -90,7 +88,7 @@ class Emit(NamedTuple):
     pairs: Iterator[tuple[int, Any]]
 
 
-MapFlow = Generator[Pull | Perform | Spawn | Wait | Emit, Any, T]
+type MapFlow[T] = Generator[Pull | Perform | Spawn | Wait | Emit, Any, T]
 
 
 class Shared(NamedTuple):
@@ -209,7 +207,7 @@ class Driver:
         if self._last.error is not None:
             raise self._last.error
 
-    def patiently(self, flow: Flow[T]) -> Flow[T]:
+    def patiently[T](self, flow: Flow[T]) -> Flow[T]:
         """Return a flow of this map that waits while the client is offline, until the map is stopped."""
         return through_outages(self._session, flow, self._settings.patience_ms, self._is_running)
 

@@ -8,7 +8,7 @@ from concurrent.futures import BrokenExecutor, Future, ThreadPoolExecutor
 from copy import deepcopy
 from functools import partial
 from queue import SimpleQueue
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from edgora.client.account.session import Session
 from edgora.client.deadlines import Deadline
@@ -20,9 +20,6 @@ from edgora.client.maps.driver import Driver, Pulled, Settings
 from edgora.client.maps.progress import MapProgress
 from edgora.client.programs.program import Files
 from edgora.wire.errors import Refused
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _KNOWN_FUNCTIONS = 64
 _CONTAINERS = frozenset((list, tuple, set, dict))
@@ -103,7 +100,7 @@ class Executor(concurrent.futures.Executor):
         """How many calls are done, and what they have cost."""
         return self._map.progress
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Return the future of `fn(*args, **kwargs)`. The function and its arguments are sent as they are now.
 
         A future among the arguments, also inside a list, tuple or dict, stands for its result. The call waits for it,
@@ -115,7 +112,7 @@ class Executor(concurrent.futures.Executor):
             return self._dask_threads.submit(run_dask_batch, fn, args[0], self._submitter)
         return self._enqueue(fn, args, kwargs)
 
-    def map(
+    def map[T](
         self,
         fn: Callable[..., T],
         *iterables: Iterable[Any],
@@ -124,9 +121,12 @@ class Executor(concurrent.futures.Executor):
         buffersize: int | None = None,
     ) -> Iterator[T]:
         """Like that of any executor: it submits all calls at once, or `buffersize` of them. `chunksize` has no effect."""
-        ahead = {} if buffersize is None else {"buffersize": buffersize}  # only Python 3.14 knows it
         return super().map(
-            cast("Callable[..., T]", self._captured(fn)), *iterables, timeout=timeout, chunksize=chunksize, **ahead
+            cast("Callable[..., T]", self._captured(fn)),
+            *iterables,
+            timeout=timeout,
+            chunksize=chunksize,
+            buffersize=buffersize,
         )
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial, reduce
 from pathlib import Path
-from typing import Annotated, BinaryIO, Literal, TypeVar
+from typing import Annotated, BinaryIO, Literal
 
 import msgspec
 
@@ -33,8 +33,6 @@ from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.channels import MAX_CALLS, SUMMARY_BYTES, ChannelOutput, chained
 from edgora.wire.tasks.packs import PackOutput
 from edgora.wire.tasks.runtimes import RUNTIMES, WASI
-
-T = TypeVar("T")
 
 _MAX_LINE_LENGTH = 3 * RUNTIMES[WASI].output_bytes // 2
 """A line holds one task's output in base64, and its proof."""
@@ -206,7 +204,7 @@ def _check_answers(part: Part, output: ChannelOutput) -> None:
         raise Refused("the answers here are not the certified ones")
 
 
-def _decode(line: str, kind: type[T], number: int) -> T:
+def _decode[T](line: str, kind: type[T], number: int) -> T:
     check_json_depth(line, f"line {number} of the proof", "proof")
     try:
         return msgspec.json.decode(line, type=prepared(kind))

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Literal, NamedTuple, Protocol, TypeVar
+from typing import Any, Literal, NamedTuple, Protocol
 
 from edgora.client.account.orders import Order
 from edgora.client.account.session import Session
@@ -24,7 +24,6 @@ from edgora.wire.tasks.inputs import RunLog
 from edgora.wire.tasks.packs import PackedRun, PackInput, PackOutput
 from edgora.wire.units import Wei
 
-T = TypeVar("T")
 Form = Literal["function", "module", "kernel", "model", "channel"]
 
 
@@ -122,7 +121,7 @@ class ProgramWork:
             raise TaskFailed(ProgramFailed(result), None if is_out_of_time else met)
 
 
-def only(outcomes: Sequence[T | Exception]) -> T:
+def only[T](outcomes: Sequence[T | Exception]) -> T:
     """Return the outcome of an item that has one unit, or raise it."""
     if isinstance(outcome := outcomes[0], Exception):
         raise outcome

@@ -224,7 +224,7 @@ class Caller:
             program = (yield from self.choose(session, arrays)).on(arrays, outputs)
             try:
                 agreed = yield from plan(session, program)
-            except (NoRuntime, NoLiveRuntime):
+            except NoRuntime, NoLiveRuntime:
                 if is_last or program.runtime == ONNX:
                     raise
                 session.clear_cache()  # the class may have lost its servers since they were listed

@@ -185,7 +185,7 @@ def _parse(path: Path, content: bytes) -> onnx.ModelProto:
         raise Refused(f"{path} has weights as safetensors, not an ONNX model", field="model", fix="name its folder")
     try:
         model = onnx.ModelProto.FromString(content)
-    except (DecodeError, UnicodeDecodeError):
+    except DecodeError, UnicodeDecodeError:
         model = onnx.ModelProto()
     if not (model.ir_version and model.graph.output and model.opset_import):
         raise Refused(

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from functools import partial
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from edgora.client.account.session import Session
 from edgora.client.channels.asynchronous import ChannelBase
@@ -21,13 +21,10 @@ from edgora.client.programs.environments import SANDBOX
 from edgora.client.raising import fix_shown
 from edgora.wire.errors import Refused
 
-T = TypeVar("T")
-MapT = TypeVar("MapT")
-MapT_contra = TypeVar("MapT_contra", contravariant=True)
 _Options = Mapping[str, Any]
 
 
-class _Operations(Protocol[MapT_contra]):
+class _Operations[MapT_contra](Protocol):
     session: Session
     limits: Limits
     ready_models: dict[str, Ready]
@@ -36,16 +33,16 @@ class _Operations(Protocol[MapT_contra]):
 
     def bound(self, deadline: Deadline | None) -> AbstractAsyncContextManager[None]: ...
 
-    async def perform_patiently(self, steps: Flow[T]) -> T: ...
+    async def perform_patiently[T](self, steps: Flow[T]) -> T: ...
 
-    async def perform(self, steps: Flow[T]) -> T: ...
+    async def perform[T](self, steps: Flow[T]) -> T: ...
 
     async def outcome(self, returned: Any) -> Any: ...
 
     async def drain(self, results: MapT_contra, each: Callable[[Any], Awaitable[None]]) -> MapProgress: ...
 
 
-class Models(Generic[MapT]):
+class Models[MapT]:
     """Files, photos and texts are read off the event loop."""
 
     def __init__(self, edge: _Operations[MapT]) -> None:
@@ -145,7 +142,7 @@ class Models(Generic[MapT]):
         limits = self._edge.limits
         return ({"runtime": SANDBOX} if limits.runtime == SANDBOX else {}) | limits.keywords(options)
 
-    async def _read(self, read: Callable[[], T]) -> T:
+    async def _read[T](self, read: Callable[[], T]) -> T:
         return await self._edge.perform(in_thread(read))
 
 

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 
@@ -14,7 +14,6 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Wei
 
-T = TypeVar("T")
 ModelSource = str | os.PathLike[str]
 Photo = Any
 """A path, a file's content, a Pillow image, or an array of uint8."""
@@ -82,7 +81,7 @@ class Outputs(Answer, dict[str, Any]):
         raise KeyError(f"{key}: the outputs are {', '.join(self)}")
 
 
-class Found(Answer, list[T], Generic[T]):
+class Found[T](Answer, list[T]):
     """A list of labels or boxes, best first, with `runtime`, `cost` and `save_proof`."""
 
     def __init__(self, items: Iterable[T], outputs: Outputs) -> None:

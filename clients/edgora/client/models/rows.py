@@ -48,7 +48,7 @@ def follow_rows(graph: onnx.GraphProto) -> Rows:
             values.follow(node)
     except _Mixed:
         return "mixed"
-    except (LookupError, ValueError, TypeError, AttributeError):  # a damaged graph, which the runtime will name
+    except LookupError, ValueError, TypeError, AttributeError:  # a damaged graph, which the runtime will name
         return "unknown"
     return "apart" if all(values.ranks.get(value.name, 0) > 0 for value in graph.output) else "unknown"
 

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -26,9 +26,6 @@ from edgora.foundation.decoding import prepared
 from edgora.wire import errors, rest
 from edgora.wire.ledger.blocks import max_faulty
 from edgora.wire.urls import NOT_A_NODE_FIX, shown_url
-
-R = TypeVar("R")
-T = TypeVar("T")
 
 PROBE_TIMEOUT_MS = 500
 """The timeout of a quick request, such as a probe of whether a node is up."""
@@ -253,7 +250,7 @@ def ask(
     return first_reply
 
 
-def ask_several(
+def ask_several[T](
     nodes: Nodes,
     request: Http,
     accept: Callable[[Reply], T],
@@ -339,7 +336,7 @@ def enlist_standby(nodes: Nodes) -> Flow[None]:
     yield Tell("waiting", f"{shown_url(nodes.nodes[0])} is in trouble; asking the other validators too")
 
 
-def _run_pass(
+def _run_pass[T](
     nodes: Nodes,
     request: Http,
     accept: Callable[[Reply], T],
@@ -409,7 +406,7 @@ def _was_slow(request: Http, answer: Reply | Unreachable | None, took_ms: int) -
     return answer is None or (took_ms > SLOW_MS and size <= LARGE_REPLY_BYTES)
 
 
-def _accept_reply(nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply) -> Flow[T]:
+def _accept_reply[T](nodes: Nodes, base: str, accept: Callable[[Reply], T], reply: Reply) -> Flow[T]:
     """Return `accept(reply)`. If that needs the validators of a later epoch, fetch them and try again."""
     while True:
         try:
@@ -474,7 +471,7 @@ def _restore_demoted(nodes: Nodes) -> Flow[None]:
         nodes.shunned.intersection_update(nodes.demoted)
 
 
-def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
+def get[R](nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow[R]:
     """Fetch any resource of the REST API.
 
     path: The resource's path, such as "/v1/status".
@@ -487,7 +484,7 @@ def get(nodes: Nodes, path: str, kind: type[R], node: str | None = None) -> Flow
     return resource
 
 
-def decode_reply(reply: Reply, kind: type[R]) -> R:
+def decode_reply[R](reply: Reply, kind: type[R]) -> R:
     """Decode a JSON reply as `kind`. Raises Unavailable if that fails, as it may with a node of another version."""
     try:
         return msgspec.json.decode(reply.body, type=prepared(kind))

@@ -7,7 +7,7 @@ server and drops no cache. This is safe because all of a client's requests are i
 from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, SILENCE_MESSAGE, Nodes
 from edgora.client.network.probes import is_from_node, probe_of
@@ -28,8 +28,6 @@ from edgora.client.network.steps import (
 )
 from edgora.wire.errors import NoAnswer
 
-T = TypeVar("T")
-
 MAX_OFFLINE_MS = 600_000
 """How long one outage is waited for. A platform that is gone for good looks the same."""
 _POLL_MS = 250
@@ -38,7 +36,7 @@ _MAX_REPEATS = 20
 """How often one request is repeated. It may be what takes the link or the only node down."""
 
 
-def through_outages(
+def through_outages[T](
     nodes: Nodes, flow: Flow[T], patience_ms: int | None = None, is_wanted: Callable[[], bool] = lambda: True
 ) -> Flow[T]:
     """Run a flow, and wait whenever the client is offline.
@@ -63,7 +61,7 @@ class _Waiter:
     given_up_on: int | None = None
     """The number of the outage that has outlasted the patience."""
 
-    def run(self, flow: Flow[T]) -> Flow[T]:
+    def run[T](self, flow: Flow[T]) -> Flow[T]:
         answer: Any = None
         with closing(flow):
             while True:

@@ -8,11 +8,9 @@ another node.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from edgora.wire.rest import Event
-
-T = TypeVar("T")
 
 
 class Http(NamedTuple):
@@ -196,7 +194,7 @@ Step = (
     | Tell
     | Done
 )
-Flow = Generator[Step, Any, T]
+type Flow[T] = Generator[Step, Any, T]
 
 
 def flow_of(step: Step) -> Flow[Any]:

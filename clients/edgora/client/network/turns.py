@@ -3,12 +3,10 @@
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from edgora.client.network.nodes import Nodes, Turn
 from edgora.client.network.steps import Flow, Together
-
-T = TypeVar("T")
 
 
 class Turns:
@@ -36,7 +34,7 @@ class Turns:
         """Go on with this node. None is the nearest."""
         self._turn = Turn(url)
 
-    def run(self, flow: Flow[T]) -> Flow[T]:
+    def run[T](self, flow: Flow[T]) -> Flow[T]:
         """Run a part of the operation. Flows take turns between steps, so no other one sees `Nodes.turn`."""
         nodes = self._nodes
         resume: Callable[[], Any] = partial(flow.send, None)

@@ -2,13 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Coroutine
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from edgora.client.functions.calls import Outcome
 from edgora.client.offload.calls import OffloadedBase
 from edgora.wire.errors import Refused
-
-T = TypeVar("T")
 
 
 class AsyncOffloaded(OffloadedBase):
@@ -18,7 +16,7 @@ class AsyncOffloaded(OffloadedBase):
         """See `Offloaded`."""
         return (await self._call(args, kwargs)).unwrap()
 
-    async def newest(self, frames: AsyncIterable[T]) -> AsyncIterator[T]:
+    async def newest[T](self, frames: AsyncIterable[T]) -> AsyncIterator[T]:
         """Like `Offloaded.newest`, for an asynchronous iterable."""
         if not hasattr(frames, "__aiter__"):
             fix = "give an asynchronous generator, or use Client"

@@ -3,7 +3,7 @@
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator
 from concurrent.futures import Future, wait
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from edgora.client.channels import blocking
 from edgora.client.channels.packs import ClientAccess
@@ -11,8 +11,6 @@ from edgora.client.functions.calls import Outcome
 from edgora.client.methods import to_its_end
 from edgora.client.offload.calls import OffloadedBase
 from edgora.client.offload.settings import OffloadSettings
-
-T = TypeVar("T")
 
 
 class Offloaded(OffloadedBase):
@@ -32,7 +30,7 @@ class Offloaded(OffloadedBase):
         """Return the function's value, or raise its exception. Raises Untrusted if an earlier answer was wrong."""
         return to_its_end(self._call(args, kwargs)).unwrap()
 
-    def newest(self, frames: Iterable[T]) -> Iterator[T]:
+    def newest[T](self, frames: Iterable[T]) -> Iterator[T]:
         """Read `frames` in the background, and yield only the newest each time. `dropped` counts the others."""
         changed, has_left = threading.Condition(), False
         waiting: list[T] = []

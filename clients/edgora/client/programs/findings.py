@@ -62,7 +62,7 @@ def read_findings(given: object) -> list[Finding]:
     try:
         decoded = msgspec.json.decode(given) if isinstance(given, bytes) else given
         return msgspec.convert(decoded, prepared(list[Finding]))
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         raise Refused("the server's record of the run cannot be read", field="result") from None
 
 

@@ -432,7 +432,7 @@ def expected_ms(seconds: float) -> int:
     """Raises Refused."""
     try:
         return parse_seconds(seconds, "expected_seconds")
-    except (TypeError, ArithmeticError):
+    except TypeError, ArithmeticError:
         detail = f"expected_seconds cannot be {seconds!r:.60}"
         raise Refused(detail, field="expected_seconds", fix="give a number of seconds") from None
 

@@ -150,7 +150,7 @@ def _record(line: str) -> Record | None:
     with suppress(ValueError, TypeError, RecursionError, Refused):
         check_json_depth(line, "a log record", "stderr")
         record = Record(*_data(json.loads(line.rstrip("\x1f\n"))))
-        if all(map(isinstance, record, _FIELD_TYPES)) and len(record.name) <= _LONGEST_NAME:
+        if all(map(isinstance, record, _FIELD_TYPES, strict=True)) and len(record.name) <= _LONGEST_NAME:
             is_clients = record.name.partition(".")[0] == "edgora"  # a server must not choose our words
             room = _FREE_CHARACTERS + _MOST_GROWTH * len(line)
             if 0 <= record.level < _HIGHEST_LEVEL and not is_clients and _is_safe(str(record.msg), record.args, room):

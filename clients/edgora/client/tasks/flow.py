@@ -348,7 +348,7 @@ def _post_to_enough(
     post = partial(ask_several, session, request, partial(decode_reply, kind=rest.TaskAccepted), single_pass=True)
     try:
         return (yield from post(first_node=first_node))
-    except (Unavailable, Conflict):  # the same bytes are sent again
+    except Unavailable, Conflict:  # the same bytes are sent again
         raise
     except EdgoraError as error:
         refusal = error
@@ -361,7 +361,7 @@ def _post_to_enough(
     if others := [url for url in session.standby if url not in session.demoted]:
         try:
             return (yield from post(among=others))
-        except (RuleRefused, Conflict, Unknown):
+        except RuleRefused, Conflict, Unknown:
             raise
         except EdgoraError:  # none can be reached, or the user has no login there
             pass

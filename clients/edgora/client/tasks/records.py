@@ -195,5 +195,5 @@ class _Signed(msgspec.Struct):
 def _signed(record: Record) -> _Signed | None:
     try:
         return msgspec.json.decode(record["submission"], type=prepared(_Signed))
-    except (KeyError, TypeError, msgspec.DecodeError):
+    except KeyError, TypeError, msgspec.DecodeError:
         return None

@@ -4,7 +4,6 @@ A sender's transactions go in lanes. Within a lane they carry consecutive sequen
 """
 
 from dataclasses import asdict
-from typing import TypeVar
 
 import msgspec
 
@@ -19,7 +18,6 @@ from edgora.wire.errors import Conflict, EdgoraError, RuleRefused
 from edgora.wire.ledger.blocks import Kind, Tx
 from edgora.wire.market.transactions import Cancel, Dispute, Refute
 
-T = TypeVar("T")
 _VALID_BLOCKS = 2_000
 """A transaction expires after this many blocks. The ledger allows up to 5,000."""
 _MAX_ATTEMPTS = 10
@@ -43,7 +41,7 @@ def is_seq_conflict(error: EdgoraError) -> bool:
     return rule in {"DUPLICATE", "SEQ_GAP"} or isinstance(error, Conflict)
 
 
-def with_mutex(steps: Flow[T]) -> Flow[T]:
+def with_mutex[T](steps: Flow[T]) -> Flow[T]:
     """Run a flow that signs. Only one does so at a time."""
     yield AcquireMutex()
     try:

@@ -5,7 +5,6 @@ A `Flow` is a generator that yields steps for the client to perform (see `steps`
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from edgora.client.account.session import Session, connect, leave_if_cut_off
 from edgora.client.keys.trust import hex0x
@@ -16,8 +15,6 @@ from edgora.client.tasks.inputs import upload_to_executor
 from edgora.wire import rest
 from edgora.wire.errors import NotFound, Unavailable, Unknown
 from edgora.wire.market.transactions import OfferFlag, TaskState
-
-T = TypeVar("T")
 
 PAST_ASSIGNED = frozenset(state.name for state in TaskState) - {"OPEN", "ASSIGNED"}
 """The states after OPEN and ASSIGNED, in which the task no longer waits for an executor's result."""
@@ -61,7 +58,7 @@ class EndReports:
         return self._session.count_distinct(self._reporters) >= weak_quorum_size(self._session)
 
 
-def retry_not_found(make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
+def retry_not_found[T](make_flow: Callable[[], Flow[T]], patience_ms: int) -> Flow[T]:
     """Run `make_flow()`, a query about an accepted task, and retry on NotFound for a while.
 
     The node that accepted the task may be down, and the other nodes may be behind.

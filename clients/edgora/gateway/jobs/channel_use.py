@@ -38,7 +38,7 @@ class ChannelUse:
         self.has_begun = True
         try:
             yield
-        except (OverBudget, TooMany, NoServers):  # no pack has taken it
+        except OverBudget, TooMany, NoServers:  # no pack has taken it
             self.has_begun = bool(self.costs)
             raise
 

@@ -10,7 +10,6 @@ from cachetools import FIFOCache
 
 from edgora.client import AsyncClient
 from edgora.client.tools import Payment, look_up_payments
-from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.job import GatewayJob
 from edgora.wire.errors import EdgoraError
 
@@ -63,8 +62,8 @@ class JobFees:
         tasks = dict.fromkeys(task for job in ended for task in _charged(job) if task not in self._splits)
         if tasks and clock() >= self._rests_until_s:
             try:
-                await within(self._ask(tasks), _PATIENCE_S)
-            except (EdgoraError, TimeoutError):
+                await asyncio.wait_for(self._ask(tasks), _PATIENCE_S)
+            except EdgoraError, TimeoutError:
                 self._rests_until_s = clock() + _REST_S
 
     async def _ask(self, tasks: Iterable[bytes]) -> None:

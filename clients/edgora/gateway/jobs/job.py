@@ -12,7 +12,6 @@ import msgspec
 
 from edgora.client import BudgetSpent, Untrusted
 from edgora.client.tools import DiskFull, NamedBill
-from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.channel_use import ChannelUse
 from edgora.gateway.jobs.request import JobRequest
 from edgora.gateway.problems import KEY_HEADER, Gone, OverLimit, RequestLost, problem_of
@@ -242,7 +241,7 @@ class GatewayJob:
     async def events_after(self, last: int, wait_s: float) -> Sequence[Event]:
         if self.record.events[-1].id <= last and self.is_active:
             with suppress(TimeoutError):
-                await within(self._changed.wait(), wait_s)
+                await asyncio.wait_for(self._changed.wait(), wait_s)
         return [event for event in self.record.events if event.id > last]
 
     def interrupt(self) -> None:

@@ -6,7 +6,7 @@ from contextvars import Context
 
 from edgora.client import AsyncClient
 from edgora.client.tools import require_quorum
-from edgora.foundation.timeouts import shielded, within
+from edgora.foundation.timeouts import shielded
 from edgora.wire.errors import EdgoraError, NoAnswer, NoQuorum, Unavailable
 
 _FRESH_S = 2.0
@@ -59,10 +59,10 @@ class QuorumWatch:
 
     async def _check(self) -> Unavailable | None:
         try:
-            await within(self._client._run(require_quorum(self._client.session)), _TIMEOUT_S)  # noqa: SLF001 - no public operation
+            await asyncio.wait_for(self._client._run(require_quorum(self._client.session)), _TIMEOUT_S)  # noqa: SLF001 - no public operation
         except NoQuorum as error:
             return error
-        except (EdgoraError, TimeoutError):  # their details have the nodes' URLs, and anybody may ask /readyz
+        except EdgoraError, TimeoutError:  # their details have the nodes' URLs, and anybody may ask /readyz
             if asyncio.get_running_loop().time() - self._result_s < _TIMEOUT_S + _FRESH_S:
                 return None
             return NoAnswer("no node gives the gateway a usable answer")

@@ -15,7 +15,6 @@ from typing import NamedTuple
 from edgora.client import AsyncClient, BudgetSpent, Tell, Untrusted
 from edgora.client.tools import SILENCE_MESSAGE, DiskFull, format_money, look_for_lies
 from edgora.foundation.systems import trim_heap
-from edgora.foundation.timeouts import within
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.jobs.fees import JobFees
 from edgora.gateway.jobs.folder import GatewayFolder
@@ -268,7 +267,7 @@ class Jobs:
         self.quorum.close()
         for close in (self.channels.close, self.client.aclose):  # the client has the channels of chat and speech
             try:
-                await within(close(), patience_s)
+                await asyncio.wait_for(close(), patience_s)
             except (EdgoraError, TimeoutError) as error:
                 _log.warning("the last answers of a channel were not checked", extra={"detail": repr(error)})
 

@@ -8,7 +8,7 @@ import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -21,8 +21,6 @@ from edgora.gateway.spool import Folder, Spool
 from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import LongOffer, Offer
-
-T = TypeVar("T")
 
 _log = logging.getLogger("edgora.gateway")
 
@@ -155,7 +153,7 @@ class Store:
             return value.path.name, value.digests.copy()  # a thread may be adding one
         return str(value.relative_to(self._spool.root)), _size_of(value)
 
-    def _read(self, query: str, kind: type[T], *values: object) -> list[tuple[T, bool]]:
+    def _read[T](self, query: str, kind: type[T], *values: object) -> list[tuple[T, bool]]:
         """Files are not flushed, so a power cut may have left them short."""
         damaged: list[Path] = []
 

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 import msgspec
 from pydantic import BaseModel
@@ -12,8 +12,6 @@ from edgora.gateway.fields import NullAsAbsent
 from edgora.gateway.options import Limits
 from edgora.web.events import event_frame
 from edgora.wire.errors import Refused
-
-Asked = TypeVar("Asked", bound=BaseModel)
 
 _HARMLESS = frozenset(
     (
@@ -99,7 +97,9 @@ def cost_fields(cost: int, most_gas: int) -> dict[str, str]:
     return {"cost_wei": str(cost), **({"max_settling_wei": str(most_gas)} if most_gas else {})}
 
 
-def honoured(kind: type[Asked], fields: Mapping[str, Any], as_it_is: Mapping[str, tuple[object, ...]]) -> Asked:
+def honoured[Asked: BaseModel](
+    kind: type[Asked], fields: Mapping[str, Any], as_it_is: Mapping[str, tuple[object, ...]]
+) -> Asked:
     """Raises Refused or ValidationError."""
     given = {name: value for name, value in fields.items() if value is not None and name not in _HARMLESS}
     for name, value in given.items():

@@ -15,8 +15,8 @@ from edgora.wire.tasks.environments import SCIENCE, Environment
 from edgora.wire.tasks.missing_modules import LEFT_OUT, ONLY_NATIVE, ONLY_WINDOWS, REMOVED
 
 _NOWHERE = LEFT_OUT | ONLY_WINDOWS
-_STANDARD = sys.stdlib_module_names | REMOVED | {"annotationlib", "compression", "test"}
-"""Of any Python from 3.11 to 3.14."""
+_STANDARD = sys.stdlib_module_names | REMOVED | {"test"}
+"""Also those of Python 3.11, which native servers of 0.10.0 may have."""
 _IN_SCIENCE = {
     "fonttools": ("fontTools",),
     "matplotlib": ("matplotlib", "mpl_toolkits", "pylab"),

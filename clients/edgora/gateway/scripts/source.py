@@ -27,7 +27,7 @@ def read_script(path: Path) -> Script:
     try:
         found = path.stat()
         return _read(path, found.st_mtime_ns, found.st_size)
-    except (OSError, zipfile.BadZipFile, zlib.error, RuntimeError, KeyError, ValueError, EOFError):
+    except OSError, zipfile.BadZipFile, zlib.error, RuntimeError, KeyError, ValueError, EOFError:
         return Script(path.name)  # the run says what is wrong with the file
 
 
@@ -45,7 +45,7 @@ def _read(path: Path, _modified_ns: int, _size: int) -> Script:
     try:
         with quietly():
             parsed = ast.parse(source if len(source) <= _MAX_SOURCE_BYTES else b"", QUIET_FILE)
-    except (SyntaxError, MemoryError):  # the servers' Python may have a newer grammar, or a deeper stack
+    except SyntaxError, MemoryError:  # the servers' Python may have a newer grammar, or a deeper stack
         return Script(path.name)
     return Script(path.name, tuple(_first_imports(parsed.body)), own)
 

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 import httpx2
 import msgspec
@@ -14,7 +13,6 @@ from edgora.wire import rest
 from edgora.wire.ledger.blocks import quorum
 from edgora.wire.versions import WORKING_VERSION
 
-T = TypeVar("T")
 _POLL_S = 0.2
 _SELLING_S = 60.0
 """A server that does not sell by then has another trouble, which must not hide the platform's URLs for good."""
@@ -24,12 +22,12 @@ async def await_passage(nodes: Sequence[str], report: Callable[[str], None]) -> 
     """Return once those rules hold, and a quorum of the nodes sell or are set to sell nothing."""
     async with async_http_client(timeout=5) as http:
 
-        async def ask(url: str, kind: type[T]) -> T | None:
+        async def ask[T](url: str, kind: type[T]) -> T | None:
             with suppress(httpx2.HTTPError, msgspec.DecodeError):  # the node is starting
                 return msgspec.json.decode((await http.get(url)).content, type=prepared(kind))
             return None
 
-        async def ask_all(path: str, kind: type[T]) -> list[T]:
+        async def ask_all[T](path: str, kind: type[T]) -> list[T]:
             return [answer for answer in await asyncio.gather(*(ask(url + path, kind) for url in nodes)) if answer]
 
         needed, is_reported = quorum(len(nodes)), False

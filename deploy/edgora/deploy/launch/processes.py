@@ -72,7 +72,6 @@ from edgora.deploy.setup.run_folder import (
     write_scenario,
 )
 from edgora.deploy.setup.runtimes import runtimes_offered
-from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
 from edgora.web.own_hosts import ORIGINS_VARIABLE, stated_origins
 from edgora.wire.errors import Refused, Unavailable
@@ -97,7 +96,7 @@ def find_redis() -> str | None:
         return None
     try:
         told = subprocess.run([program, "--version"], capture_output=True, timeout=60, check=False).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     version = re.search(rb"\bv=(\d+)\.(\d+)", told)
     return None if version and (int(version[1]), int(version[2])) < (6, 2) else program
@@ -496,7 +495,7 @@ async def _await_nodes(nodes: Sequence[str]) -> None:
 
         await until("/readyz", quorum(len(nodes)))
         with suppress(TimeoutError):
-            await within(until("/healthz", len(nodes)), _LAST_NODES_S)
+            await asyncio.wait_for(until("/healthz", len(nodes)), _LAST_NODES_S)
 
 
 def _chain_program(scenario: Scenario) -> str:

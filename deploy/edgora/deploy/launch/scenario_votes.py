@@ -42,7 +42,7 @@ def voting_for_edits(folder: Path, homes: Sequence[Path], report: Callable[[str]
                     reported = error.detail
                     report(f"{home.name} cannot vote for the scenario's policies yet: {reported}")
                 ended.wait(_REFUSED_S)
-            except (EdgoraError, OSError):  # the node is starting, or has no quorum
+            except EdgoraError, OSError:  # the node is starting, or has no quorum
                 continue
 
     for home in homes:

@@ -12,7 +12,6 @@ import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import tomlkit
@@ -30,7 +29,6 @@ from edgora.reading.user_files import read_text
 from edgora.wire.errors import Refused
 from edgora.wire.ledger.members import Member
 
-T = TypeVar("T")
 Process = asyncio.subprocess.Process | ForkedProcess
 
 _STOP_GRACE_S = 35.0
@@ -305,7 +303,7 @@ async def run_until_one_ends(
         await stop_children(running, max((child.stop_s for child in children), default=0))
 
 
-async def until_signal(
+async def until_signal[T](
     work: Collection[Awaitable[T]], on_signal: Callable[[], Awaitable[object]] | None = None
 ) -> T | None:
     """Run `work` concurrently, and return the first result, or None on SIGINT or SIGTERM. The rest is cancelled."""

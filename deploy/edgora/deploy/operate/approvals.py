@@ -5,7 +5,6 @@ the rewards for publishing batches. Its voucher is signed by the deployer, the a
 """
 
 from pathlib import Path
-from typing import TypeVar
 
 import httpx2
 import msgspec
@@ -28,7 +27,6 @@ from edgora.wire.market.transactions import Admit, VoucherPart
 from edgora.wire.market.votes import Permit, Preference
 from edgora.wire.versions import rules_trouble
 
-R = TypeVar("R")
 TIMEOUT_S = 30.0
 _POOL_VALID_S = 10 * 365 * 86_400
 """How long the voucher for the reward pool stays valid: ten years."""
@@ -36,7 +34,7 @@ _KINDS: dict[type, Kind] = {RaiseCredit: Kind.RAISE, Admit: Kind.ADMIT, Permit: 
 _MSGPACK_HEADERS = {"content-type": "application/msgpack"}
 
 
-def request_json(http: httpx2.Client, url: str, response_type: type[R], tx: bytes | None = None) -> R:
+def request_json[R](http: httpx2.Client, url: str, response_type: type[R], tx: bytes | None = None) -> R:
     """GET `url`, or POST `tx` to it if one is given, and decode the JSON response as `response_type`."""
     try:
         response = http.get(url) if tx is None else http.post(url, content=tx, headers=_MSGPACK_HEADERS)

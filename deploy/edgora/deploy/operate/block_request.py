@@ -3,10 +3,10 @@
 An idle ledger makes no blocks, so this files a NOOP in the node's name.
 """
 
+import asyncio
 import time
 
 from edgora.crypto.sign import SigningKey
-from edgora.foundation.timeouts import within
 from edgora.node.view.outbox import VALID_BLOCKS
 from edgora.ports.consensus import Consensus, ConsensusStatus
 from edgora.wire.encoding.eip712 import Domain
@@ -54,7 +54,9 @@ class BlockRequest:
         tx = Tx(int(Kind.NOOP), self._key.address, _LANE, self._seq, self._valid_until, b"")
         digest = tx.digest(self._domain)
         try:
-            admission = await within(self._consensus.submit(SignedTx(tx, self._key.sign(digest)), digest), _ADMIT_S)
+            admission = await asyncio.wait_for(
+                self._consensus.submit(SignedTx(tx, self._key.sign(digest)), digest), _ADMIT_S
+            )
         except TimeoutError:
             return "it holds its transactions back until it knows whether it may vote"
         return "" if admission.admitted else admission.reason

@@ -9,7 +9,6 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from pathlib import Path
-from typing import TypeVar
 
 import httpx2
 import msgspec
@@ -41,7 +40,6 @@ from edgora.wire.troubles import Trouble
 from edgora.wire.urls import redact, shown_url, split_urls
 from edgora.wire.versions import rules_trouble
 
-T = TypeVar("T")
 _MAX_SKEW_MS = 1_000
 """A clock offset this large between a node and this machine is an error."""
 _MIN_FREE_BYTES = 2 * 1024**3
@@ -279,7 +277,7 @@ def _check_primary(statuses: Mapping[str, rest.Status]) -> list[Finding]:
     return []
 
 
-async def _get(http: httpx2.AsyncClient, url: str, kind: type[T]) -> T:
+async def _get[T](http: httpx2.AsyncClient, url: str, kind: type[T]) -> T:
     return msgspec.json.decode((await http.get(url)).content, type=prepared(kind))
 
 
@@ -376,7 +374,7 @@ async def find_validators(founders: Sequence[tuple[str, str]], own_url: str = ""
                 members = (await _get(http, f"{url}/v1/joining", rest.Joining)).members
                 servers = (await _get(http, f"{url}/v1/servers", rest.ServerList)).items
                 voters = (await _get(http, f"{url}/v1/status", rest.Status)).voters[:MAX_SERVERS]
-            except (httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError):
+            except httpx2.HTTPError, httpx2.InvalidURL, msgspec.DecodeError, UnicodeDecodeError:
                 continue
             urls, links = ({i: founder[part] for i, founder in enumerate(founders)} for part in (0, 1))
             urls |= {server.id: server.keys.public_url for server in servers if server.keys}

@@ -4,19 +4,16 @@ import asyncio
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TypeVar
 
 import httpx2
 
 from edgora.client.keys.trust import LaterEpoch, Trust, hex0x, unhex
 from edgora.deploy.operate.answers import decode_answer
-from edgora.foundation.timeouts import within
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.state_records import server_key
 from edgora.wire.rest.tolerance import STANDSTILL_MS, with_roll_call
 
-R = TypeVar("R")
 _FAILURES = (EdgoraError, httpx2.HTTPError, httpx2.InvalidURL, TimeoutError)
 _PATIENCE_S = STANDSTILL_MS / 1000
 """A later answer would be out of date."""
@@ -28,7 +25,9 @@ async def judge_ledger(http: httpx2.AsyncClient, statuses: Mapping[str, rest.Sta
     found = rest.tolerance_of(by_server)
     if found.unconfirmed:
         with suppress(*_FAILURES):  # our own count then stands
-            told = await within(_get(http, f"{next(iter(statuses))}/v1/tolerance", rest.Tolerance), _PATIENCE_S)
+            told = await asyncio.wait_for(
+                _get(http, f"{next(iter(statuses))}/v1/tolerance", rest.Tolerance), _PATIENCE_S
+            )
             found = with_roll_call(found, told)
     if found.ledger != "UNKNOWN":
         return found
@@ -37,7 +36,7 @@ async def judge_ledger(http: httpx2.AsyncClient, statuses: Mapping[str, rest.Sta
 
     async def verdict_by_block_of(url: str) -> rest.Tolerance:
         with suppress(*_FAILURES):
-            age_ms = await within(_block_age_ms(http, url, validators), _PATIENCE_S)
+            age_ms = await asyncio.wait_for(_block_age_ms(http, url, validators), _PATIENCE_S)
             return rest.tolerance_of(by_server, block_age_ms=age_ms)
         return found
 
@@ -62,5 +61,5 @@ async def _block_age_ms(http: httpx2.AsyncClient, url: str, validators: set[str]
     return round(1000 * time.time()) - proof.headers[-1].time_ms
 
 
-async def _get(http: httpx2.AsyncClient, url: str, kind: type[R]) -> R:
+async def _get[R](http: httpx2.AsyncClient, url: str, kind: type[R]) -> R:
     return decode_answer(await http.get(url, timeout=_PATIENCE_S), url, kind)

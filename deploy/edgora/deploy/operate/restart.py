@@ -11,7 +11,6 @@ from pathlib import Path
 
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.operate.block_request import BlockRequest
-from edgora.foundation.timeouts import within
 from edgora.node.consensus.link import SocketConsensus
 from edgora.node.view.queries import alarm_trouble
 from edgora.ports.chain import HeadView
@@ -48,12 +47,12 @@ async def _connect(home: Path) -> AsyncIterator[SocketConsensus]:
         await consensus.close()
 
 
-async def _statuses(consensus: Consensus) -> AsyncGenerator[tuple[ConsensusStatus, float], None]:
+async def _statuses(consensus: Consensus) -> AsyncGenerator[tuple[ConsensusStatus, float]]:
     """Yield the node's status again and again, each time with the seconds since the first request."""
     clock = asyncio.get_running_loop().time
     began = clock()
     while True:
-        yield await within(consensus.status(), _ANSWER_S), clock() - began
+        yield await asyncio.wait_for(consensus.status(), _ANSWER_S), clock() - began
         await asyncio.sleep(_POLL_S)
 
 
@@ -78,7 +77,7 @@ async def examine(
     Returns at once if the restart `is_done`. Raises Conflict if the node can take no part in a restart or, unless
     `force` is set, if its ledger is not seen to stand still. Peers' claims can only delay the answer.
     """
-    first = await within(consensus.status(), _ANSWER_S)
+    first = await asyncio.wait_for(consensus.status(), _ANSWER_S)
     request = None if force else BlockRequest(consensus, genesis.ledger_domain(), key, first)
     patience_s = _QUIET_S if force else _patience_s(first, genesis)
     height, changed_s, unasked_s = first.committed_height, 0.0, 0.0
@@ -90,7 +89,9 @@ async def examine(
                 return status
             _check_links(status)
             if request is not None and await request.is_answered(status):
-                latest = await within(consensus.status(), _ANSWER_S)  # the block may follow the restart itself
+                latest = await asyncio.wait_for(
+                    consensus.status(), _ANSWER_S
+                )  # the block may follow the restart itself
                 if not is_done(latest, ticket):
                     _check_standstill(makes_blocks=True)
                 return latest
@@ -171,7 +172,7 @@ async def consent(home: Path, ticket: Ticket) -> ConsensusStatus:
     if 0 < (early_s := ticket.time_s - time.time()) <= _CLOCK_SKEW_S:
         await asyncio.sleep(early_s + _POLL_S)
     async with _connect(home) as consensus:
-        refusal = await within(consensus.restart(ticket), _ANSWER_S)
+        refusal = await asyncio.wait_for(consensus.restart(ticket), _ANSWER_S)
         async with aclosing(_statuses(consensus)) as statuses:
             async for status, now_s in statuses:
                 if refusal or is_done(status, ticket) or now_s >= _CERTIFY_S:

@@ -1,7 +1,6 @@
 """The events of a run's ledger, with the ledger time of each."""
 
 from collections.abc import Iterable
-from typing import TypeVar
 
 import msgspec
 
@@ -9,7 +8,6 @@ from edgora.ports.store import BlockReader, StoredEvent
 from edgora.wire.encoding.codec import decode
 from edgora.wire.market.events import Event
 
-E = TypeVar("E")
 _PAGE_SIZE = 4_096
 
 
@@ -29,6 +27,6 @@ def read_events(store: BlockReader, *others: BlockReader) -> list[TimedEvent]:
     return [TimedEvent(e.time_ms, decode(e.data, Event)) for _, e in sorted(by_id.items())]  # type: ignore[arg-type]
 
 
-def of_kind(events: Iterable[TimedEvent], kind: type[E]) -> list[tuple[int, E]]:
+def of_kind[E](events: Iterable[TimedEvent], kind: type[E]) -> list[tuple[int, E]]:
     """Return the events of one type as (ledger time in ms, event) pairs."""
     return [(t.time_ms, t.event) for t in events if isinstance(t.event, kind)]

@@ -37,7 +37,7 @@ def override(tables: dict[str, Any], settings: Sequence[str]) -> dict[str, Any]:
             raise Refused(f"--set {setting}: expected key=value", field=path)
         try:
             value = msgspec.json.decode(text)
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             value = text
         *parents, leaf = path.split(".", 2 if path.startswith("fleet.kernels.") else -1)  # as in own.wasm
         table: Any = tables
@@ -102,7 +102,7 @@ def _lower_keys(value: Any, table: str = "") -> Any:
 def _as_setting(key: str, value: object) -> str:
     try:
         return f"{key}={json.dumps(msgspec.to_builtins(value), allow_nan=False)}"
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise Refused(f"{key} cannot be {value!r:.60}", field=key, fix="give finite numbers, text or lists") from None
 
 

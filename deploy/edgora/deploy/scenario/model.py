@@ -1,7 +1,7 @@
 """`Scenario` joins all tables, and derives from them each node's terms, the ledger's parameters and the city."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import msgspec
 
@@ -34,8 +34,6 @@ from edgora.wire.market.work import WorkParams
 if TYPE_CHECKING:
     from edgora.city.city import City
 
-
-P = TypeVar("P", MarketParams, ConsensusParams, WorkParams)
 
 _AUDIT_MAX_MS = 720_000
 """Long enough for two paced `CITY_SERVERS` to audit two billion fuel, the most that such a server may hold at first."""
@@ -277,7 +275,9 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         return None if self.work is None else _with_changes(WorkParams, self.work, "work")
 
 
-def _with_changes(kind: type[P], changes: Mapping[str, object], table: str) -> P:
+def _with_changes[P: (MarketParams, ConsensusParams, WorkParams)](
+    kind: type[P], changes: Mapping[str, object], table: str
+) -> P:
     """Return the defaults of `kind` with `changes` applied. `table` names the TOML table in error messages."""
     field_types = {f.name: f.type for f in msgspec.structs.fields(kind)}
     for name, value in changes.items():

@@ -235,7 +235,7 @@ def read_signatures(folder: Path) -> GenesisSignatures:
     for i, address in enumerate(genesis.addresses):
         try:
             signature = bytes.fromhex(read_text(_signature_path(folder, i), "folder").strip())
-        except (Refused, ValueError):
+        except Refused, ValueError:
             signature = b""
         agreed.append(recover(digest, signature) == address)
     return GenesisSignatures(genesis, tuple(agreed))

@@ -47,7 +47,7 @@ async def _deploy_gas(chain: RpcChain, genesis: Genesis) -> int:
     """Ask the chain, because its rules may charge several times the usual gas for new code."""
     try:
         return int(await chain.rpc("eth_estimateGas", {"data": f"0x{initcode(genesis.contract_parameters).hex()}"}), 16)
-    except (Refused, TypeError, ValueError):  # some providers estimate nothing for a sender without ether
+    except Refused, TypeError, ValueError:  # some providers estimate nothing for a sender without ether
         return _USUAL_DEPLOY_GAS
 
 

@@ -88,7 +88,7 @@ def measure_cpu_costs() -> MeasuredCosts:
     guess = CpuCosts(
         message=60,
         step=25,
-        check=_cpu_us_each(lambda: list(map(recover, digests, signatures)), _SIGNATURES),
+        check=_cpu_us_each(lambda: list(map(recover, digests, signatures, strict=True)), _SIGNATURES),
         sign=_cpu_us_each(lambda: list(map(key.sign, digests)), _SIGNATURES),
         execute=150,
         follow=60,

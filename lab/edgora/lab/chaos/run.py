@@ -17,7 +17,6 @@ from edgora.deploy.launch.link_relays import LinkRelays
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.foundation.timeouts import within
 from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up, until_tasks_ended
@@ -205,7 +204,7 @@ async def _inject_faults(
 async def _choose_victim(programs: ProgramLoad, fault: PlannedFault, report: Callable[[str], None]) -> tuple[int, ...]:
     """Wait until one of the fault's nodes runs a program, and return it. Return no node if none does."""
     try:
-        victim = await within(programs.until_running(fault.nodes), _RUN_PATIENCE_S)
+        victim = await asyncio.wait_for(programs.until_running(fault.nodes), _RUN_PATIENCE_S)
     except TimeoutError:
         report(f"no program ran there for {_RUN_PATIENCE_S:.0f} s, so no node is killed in mid-run")
         return ()

@@ -6,14 +6,12 @@ import pickle
 import signal
 import traceback
 from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from edgora.wire.errors import Broken
 
-T = TypeVar("T")
 
-
-def in_fork(work: Callable[[], T]) -> T:
+def in_fork[T](work: Callable[[], T]) -> T:
     """Return what `work` returns there. Nothing else that it does to memory lasts. Raises Broken if it fails."""
     reading, writing = os.pipe()
     child = os.fork()

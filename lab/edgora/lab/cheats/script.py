@@ -4,14 +4,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from edgora.compute.limits import RunResult
 from edgora.lab.platform_sim.idle_time import ForkableLoop
 from edgora.lab.platform_sim.platform import SimulatedPlatform
 
-M = TypeVar("M")
-R = TypeVar("R")
 USER = -1
 """In the place of a server's number."""
 
@@ -33,7 +31,7 @@ class Deviation(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Turn(Generic[M, R]):
+class Turn[M, R]:
     """A step that somebody is about to take. Rightly, that is `await send(message)`."""
 
     script: "Script"
@@ -46,11 +44,11 @@ class Turn(Generic[M, R]):
     """The server that has asked, if the step is an answer to one."""
 
 
-Way = Callable[[Turn[M, R]], Awaitable[R]]
+type Way[M, R] = Callable[[Turn[M, R]], Awaitable[R]]
 
 
 @dataclass(frozen=True)
-class Step(Generic[M, R]):
+class Step[M, R]:
     name: str
     actor: Actor
     ways: Mapping[str, Way[M, R]]
@@ -123,7 +121,7 @@ class Script:
         self.rounds.setdefault(step.name, self.loop.round)
         return self.reached.setdefault(step.name, self.loop.time())
 
-    async def take(
+    async def take[M, R](
         self, step: Step[M, R], server: int, message: M, send: Callable[[M], Awaitable[R]], receiver: int | None = None
     ) -> R:
         """Take a step, in the chosen way or else rightly."""
@@ -138,7 +136,7 @@ class Script:
             self.deviants.add(server)
         return await step.ways[way](Turn(self, server, message, send, first_s, receiver))
 
-    def take_at_once(self, step: Step[M, M], server: int, message: M) -> M:
+    def take_at_once[M](self, step: Step[M, M], server: int, message: M) -> M:
         """Take a step that only changes a value, where nothing can be awaited."""
         try:
             self.take(step, server, message, _unchanged).send(None)
@@ -147,7 +145,7 @@ class Script:
             return changed
         raise AssertionError(f"a way of {step.name} waits")
 
-    def offer(self, step: Step[M, None], server: int, message: M) -> None:
+    def offer[M](self, step: Step[M, None], server: int, message: M) -> None:
         """Give the one chance for a step at which doing nothing is right."""
         if step.name not in self.reached:
             self.mark_reached(step)
@@ -172,7 +170,7 @@ class Script:
             self.alarms.remove(alarm_s)
 
 
-async def _unchanged(message: M) -> M:
+async def _unchanged[M](message: M) -> M:
     return message
 
 

@@ -8,7 +8,7 @@ import dataclasses
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple, NoReturn, TypeVar
+from typing import Any, NamedTuple, NoReturn
 
 import httpx2
 from msgspec.structs import replace
@@ -36,8 +36,6 @@ from edgora.wire.tasks.inputs import ProgramOutput, RunLog
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.units import Millis
 
-M = TypeVar("M")
-R = TypeVar("R")
 Answering = Turn[peer.Request, peer.Answer]
 Running = Turn[Job, RunResult]
 
@@ -58,7 +56,7 @@ class UsersTask(NamedTuple):
 # ---- for any step
 
 
-def late(seconds: float) -> Way[M, R]:
+def late[M, R](seconds: float) -> Way[M, R]:
     """Send nothing until so long after the step was first reached."""
 
     async def way(turn: Turn[M, R]) -> R:
@@ -68,16 +66,16 @@ def late(seconds: float) -> Way[M, R]:
     return way
 
 
-async def never(_: Turn[M, R]) -> NoReturn:
+async def never[M, R](_: Turn[M, R]) -> NoReturn:
     await asyncio.Event().wait()
     raise AssertionError
 
 
-def sends(change: Callable[[M], M]) -> Way[M, R]:
+def sends[M, R](change: Callable[[M], M]) -> Way[M, R]:
     return lambda turn: turn.send(change(turn.message))
 
 
-def answers(change: Callable[[R], R]) -> Way[M, R]:
+def answers[R, M](change: Callable[[R], R]) -> Way[M, R]:
     async def way(turn: Turn[M, R]) -> R:
         return change(await turn.send(turn.message))
 

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Coroutine, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from edgora.city.settings import CitySettings
 from edgora.node.api_node import ApiNode
@@ -13,10 +13,8 @@ from edgora.ue.roaming import Roaming
 from edgora.wire.market.events import AdvertFiled, TaskAssigned
 from edgora.wire.market.transactions import OfferFlag
 
-T = TypeVar("T")
 
-
-async def with_pricing(
+async def with_pricing[T](
     work: Coroutine[Any, Any, T], nodes: Sequence[ApiNode], roaming: Roaming, city: CitySettings
 ) -> T:
     """Return what `work` returns, and set asks meanwhile. If a policy fails, cancel the work and raise PolicyError."""

@@ -32,7 +32,6 @@ from edgora.deploy.scenario import Scenario, load
 from edgora.deploy.setup.environments import await_environments, science_offered
 from edgora.deploy.setup.runtimes import runtimes_offered
 from edgora.foundation.stopping import cancel_and_wait, until_interrupted
-from edgora.foundation.timeouts import within
 from edgora.lab.demo.all_papers import SERVED_SETTINGS, grants_policy, paper_settings, with_few_slots
 from edgora.lab.demo.loop_lag import mean_lag_ms, overload_of
 from edgora.lab.demo.pricing import with_pricing
@@ -184,7 +183,7 @@ async def run_scenario(
         )
         caller = wallets.pop() if with_call else None
         if scenario.workloads:  # else the tasks of the first second would wait for it
-            await within(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
+            await asyncio.wait_for(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
         display = TaskProgress(progress, len(tasks.arrivals), verbose=verbose)
 
         async def until_idle() -> None:

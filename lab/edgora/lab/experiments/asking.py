@@ -1,27 +1,25 @@
 """Reads a node's REST resources for an experiment's statistics. No proof is checked, and any node may be down."""
 
+import asyncio
 import time
-from typing import TypeVar
 
 import httpx2
 import msgspec
 
 from edgora.foundation.decoding import prepared
-from edgora.foundation.timeouts import within
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 
-T = TypeVar("T")
 _ANSWER_S = 10.0
 
 
-async def ask(url: str, path: str, kind: type[T]) -> T | None:
+async def ask[T](url: str, path: str, kind: type[T]) -> T | None:
     """Return None unless that resource comes within seconds."""
     try:
         async with async_http_client(timeout=None) as http:
-            reply = await within(http.get(url.rstrip("/") + path), _ANSWER_S)
+            reply = await asyncio.wait_for(http.get(url.rstrip("/") + path), _ANSWER_S)
         return msgspec.json.decode(reply.raise_for_status().content, type=prepared(kind))
-    except (httpx2.HTTPError, httpx2.InvalidURL, TimeoutError, ValueError):
+    except httpx2.HTTPError, httpx2.InvalidURL, TimeoutError, ValueError:
         return None
 
 

@@ -38,7 +38,7 @@ async def _read(http: httpx2.AsyncClient, url: str) -> Costs | None:
             # Asked for all metrics, a node would first call every validator, which we would then measure.
             reply = await http.get(f"{url.rstrip('/')}/metrics", params={"name[]": list(_COLUMNS)})
         text = reply.raise_for_status().text
-    except (httpx2.HTTPError, httpx2.InvalidURL, EdgoraError, TimeoutError):
+    except httpx2.HTTPError, httpx2.InvalidURL, EdgoraError, TimeoutError:
         return None
     try:
         values = {
@@ -47,7 +47,7 @@ async def _read(http: httpx2.AsyncClient, url: str) -> Costs | None:
             for sample in family.samples
             if sample.name in _COLUMNS
         }
-    except (ValueError, LookupError, ArithmeticError):  # the parser has no error of its own
+    except ValueError, LookupError, ArithmeticError:  # the parser has no error of its own
         return None
     return Costs(values) if values and all(0 <= value < 2**63 for value in values.values()) else None
 

@@ -12,7 +12,6 @@ import httpx2
 from edgora.client import AsyncClient
 from edgora.client.keys.trust import hex0x
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind
-from edgora.foundation.timeouts import within
 from edgora.lab.experiments.asking import ask, clock_ahead_ms
 from edgora.outbound.clients import async_http_client
 from edgora.ports.store import EVENTS_PER_BLOCK
@@ -90,7 +89,7 @@ class RunningLedger:
         paid = {bytes.fromhex(record.task[2:]) for record in run.records if record.task and record.state == "SETTLED"}
         for url in await self._statuses():
             with suppress(httpx2.HTTPError, EdgoraError, TimeoutError, ValueError):
-                events = await within(self._events_at(url), _EVENTS_S)
+                events = await asyncio.wait_for(self._events_at(url), _EVENTS_S)
                 opened = {event.offer_id: event.offer.ue for _, event in of_kind(events, TaskOpened)}
                 # A node that has caught up from a snapshot lacks some.
                 if ours <= opened.keys() and paid <= {event.offer_id for _, event in of_kind(events, TaskSettled)}:

@@ -8,11 +8,9 @@ import asyncio
 import selectors
 from collections.abc import Callable, Coroutine
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 from edgora.wire.units import Millis
-
-T = TypeVar("T")
 
 
 class _Selector(selectors.DefaultSelector):
@@ -130,7 +128,7 @@ class LoopClock:
         return self._loop.call_later(max(0, deadline_ms - self.now_ms() + 1) / 1000, call)
 
 
-def run_in_virtual_time(work: Coroutine[Any, Any, T]) -> T:
+def run_in_virtual_time[T](work: Coroutine[Any, Any, T]) -> T:
     """Like `asyncio.run`, on an `IdleTimeLoop`."""
     with asyncio.Runner(loop_factory=IdleTimeLoop) as runner:
         return runner.run(work)

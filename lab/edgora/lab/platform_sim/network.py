@@ -4,7 +4,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, MutableMapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 
@@ -14,7 +14,6 @@ from edgora.lab.platform_sim.sockets import SimulatedSocket
 
 PACED = "paced"
 """The extension of a request whose body reaches the node piece by piece, as its stream yields it."""
-T = TypeVar("T")
 Message = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Message]]
 Send = Callable[[Message], Awaitable[None]]
@@ -28,13 +27,13 @@ class OpenRequests:
     def __init__(self) -> None:
         self._tasks = defaultdict[int, dict[asyncio.Future[Any], None]](dict)
 
-    def start(self, node: int, work: Awaitable[T]) -> asyncio.Future[T]:
+    def start[T](self, node: int, work: Awaitable[T]) -> asyncio.Future[T]:
         task = asyncio.ensure_future(work)
         self._tasks[node][task] = None
         task.add_done_callback(self._tasks[node].pop)
         return task
 
-    async def serve(self, node: int, work: Awaitable[T]) -> T:
+    async def serve[T](self, node: int, work: Awaitable[T]) -> T:
         """Return the answer. Raises ConnectionError if the node is killed first."""
         task = self.start(node, work)
         try:

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from msgspec.structs import replace
 
@@ -13,8 +13,6 @@ from edgora.allocator.sole import SolePolicy
 from edgora.allocator.solvers import Found, Search, StepClock
 from edgora.deploy.scenario import Scenario, Virtual
 from edgora.wire.market.transactions import Allocation, RoundInstance
-
-_Answer = TypeVar("_Answer")
 
 
 class Thinking:
@@ -31,7 +29,7 @@ class Thinking:
     def of_rounds(cls, scenario: Scenario) -> Self:
         return cls(scenario.virtual, max(scenario.market_params().solve_ms, 1) / 1000, scenario.virtual.think_ms)
 
-    def timed(self, think: Callable[[], _Answer]) -> tuple[_Answer, int]:
+    def timed[Answer](self, think: Callable[[], Answer]) -> tuple[Answer, int]:
         """Return the answer, and the milliseconds that it took."""
         if isinstance(self.clock, StepClock):
             self.clock.rewind()

@@ -7,7 +7,7 @@ early, and put off what a server does about them with `when_seen`.
 import logging
 import math
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -32,7 +32,6 @@ _SETUP_BLOCK_MS = 10
 _ADDRESS_BYTES, _SIGNATURE_BYTES = 20, 65
 
 _log = logging.getLogger(__name__)
-_Event = TypeVar("_Event")
 
 
 def address_of(name: str) -> Address:
@@ -76,7 +75,7 @@ class Ledger:
         """The present as the ledger counts time."""
         return START_MS + math.floor(self._timeline.now_ms)
 
-    def on(self, kind: type[_Event], listener: Callable[[_Event], None]) -> None:
+    def on[Event](self, kind: type[Event], listener: Callable[[Event], None]) -> None:
         """Call `listener` when a block with such an event is proposed."""
         self._listeners.setdefault(kind, []).append(listener)
 

@@ -2,9 +2,7 @@
 
 from collections.abc import Callable
 from heapq import heappop, heappush
-from typing import Any, TypeVarTuple
-
-_Arguments = TypeVarTuple("_Arguments")
+from typing import Any
 
 
 class Timeline:
@@ -16,11 +14,11 @@ class Timeline:
         self._added = 0
         self._is_running = False
 
-    def at(self, at_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
+    def at[*Arguments](self, at_ms: float, action: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
         self._added += 1
         heappush(self._events, (max(at_ms, self.now_ms), self._added, action, arguments))
 
-    def after(self, wait_ms: float, action: Callable[[*_Arguments], object], *arguments: *_Arguments) -> None:
+    def after[*Arguments](self, wait_ms: float, action: Callable[[*Arguments], object], *arguments: *Arguments) -> None:
         self.at(self.now_ms + wait_ms, action, *arguments)
 
     def pause(self) -> None:

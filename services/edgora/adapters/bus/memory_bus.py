@@ -9,7 +9,6 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from edgora.foundation.timeouts import within
 from edgora.ports.bus import Delivery
 from edgora.wire.errors import Unavailable
 
@@ -88,7 +87,7 @@ class MemoryBus:
                 return [stream.delivery(number) for number in numbers]
             stream.arrival.clear()
             try:
-                await within(stream.arrival.wait(), remaining_s)
+                await asyncio.wait_for(stream.arrival.wait(), remaining_s)
             except TimeoutError:
                 return []
             self._check_open()

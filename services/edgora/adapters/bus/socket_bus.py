@@ -13,7 +13,6 @@ import struct
 import sys
 from collections.abc import Sequence
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -21,8 +20,6 @@ from edgora.adapters.bus.memory_bus import MemoryBus
 from edgora.foundation.decoding import prepared
 from edgora.ports.bus import Bus, Delivery
 from edgora.wire.errors import Unavailable
-
-T = TypeVar("T")
 
 SCHEME = "embedded://"
 """The URL of an embedded bus is this, and then the path of its socket."""
@@ -63,7 +60,7 @@ async def _send(writer: asyncio.StreamWriter, message: object) -> None:
     await writer.drain()
 
 
-async def _receive(reader: asyncio.StreamReader, decoder: msgspec.msgpack.Decoder[T]) -> T:
+async def _receive[T](reader: asyncio.StreamReader, decoder: msgspec.msgpack.Decoder[T]) -> T:
     (length,) = _LENGTH.unpack(await reader.readexactly(_LENGTH.size))
     return decoder.decode(await reader.readexactly(length))
 
@@ -150,7 +147,7 @@ async def _answer(bus: Bus, call: _Call, writer: asyncio.StreamWriter) -> None:
         else:
             await bus.ack(call.topic, call.group, call.ids)
         await _send(writer, [(delivery.id, delivery.data) for delivery in deliveries])
-    except (Unavailable, OSError):
+    except Unavailable, OSError:
         writer.close()
 
 

@@ -58,7 +58,7 @@ async def logs_in_block(provider: "Provider", address: bytes, number: int) -> li
         return []
     try:
         logs = await matching_logs(provider, address, {"blockHash": block_hash})
-    except (Refused, Unclassified):  # it may not know such filters. An answer by number counts unless it is empty.
+    except Refused, Unclassified:  # it may not know such filters. An answer by number counts unless it is empty.
         if not (logs := await matching_logs(provider, address, {"fromBlock": hex(number), "toBlock": hex(number)})):
             raise
     if bloom and not logs:

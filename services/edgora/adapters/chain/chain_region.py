@@ -39,7 +39,7 @@ async def ensure_region(chain: Chain, key: SigningKey, shared: bytes, parameters
         await _ensure_shared_contract(chain, key, shared)
         try:
             block = (await chain.create_region(key, shared, parameters)).block_number
-        except (RuleRefused, NonceTaken):
+        except RuleRefused, NonceTaken:
             if await chain.code_hash(address) is None:
                 raise
             # Another sender has just created the same region.

@@ -95,7 +95,7 @@ class Interface:
 
         types = _types(self._outputs[name])
         try:
-            return tuple(map(_address_to_bytes, types, self._codec.decode(types, data)))
+            return tuple(map(_address_to_bytes, types, self._codec.decode(types, data), strict=True))
         except DecodingError:
             raise Unavailable(
                 f"the chain answers {name} with {len(data)} bytes that the contract never returns"

@@ -32,15 +32,7 @@ async def report_contract(urls: str, genesis: Genesis, report: Callable[[Contrac
                 if (contract := await _read(http, url, genesis)) is not None:
                     found.append(contract)
                     report(contract)
-            except (
-                httpx2.HTTPError,
-                httpx2.InvalidURL,
-                EdgoraError,
-                ValueError,
-                LookupError,
-                TypeError,
-                AttributeError,
-            ):
+            except httpx2.HTTPError, httpx2.InvalidURL, EdgoraError, ValueError, LookupError, TypeError, AttributeError:
                 return False  # the API process says what is wrong with the chain
             return True
 

@@ -10,7 +10,7 @@ import itertools
 import time
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, NamedTuple, ParamSpec, TypeVar
+from typing import Any, NamedTuple
 
 from eth.exceptions import Revert as EvmRevert
 from eth.vm.spoof import SpoofTransaction
@@ -34,8 +34,6 @@ from edgora.wire.units import ZERO_ADDRESS
 
 use_libsecp256k1()
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _BLOCK_GAS = 2**40
 """The block gas limit. It is so high that all pending transactions fit into one block, each at its full limit."""
@@ -87,7 +85,7 @@ class EvmChain(ContractChain):
         for tx in self._pending:
             tx.mined.cancel()
 
-    async def _in_evm_thread(self, function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+    async def _in_evm_thread[**P, T](self, function: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
         async with self._evm_lock:
             return await asyncio.to_thread(function, *arguments, **keywords)
 

@@ -200,7 +200,7 @@ class Payer:
                 receipt = await self._send_and_wait(bill, path)
                 call = eth_call_params(self.address, self.chain.market, bill.calldata, bill.wei)
                 mined = await self.chain.check_receipt(receipt, call)
-            except (NonceLost, RuleRefused):  # proof: another is mined in its place, or its receipt says it reverted
+            except NonceLost, RuleRefused:  # proof: another is mined in its place, or its receipt says it reverted
                 path.unlink(missing_ok=True)
                 raise
             except Unavailable as error:

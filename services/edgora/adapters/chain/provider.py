@@ -11,7 +11,7 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import httpx2
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
 
 
 _log = logging.getLogger(__name__)
-T = TypeVar("T")
 
 _FIRST_BACKOFF_S = 0.5
 _MAX_BACKOFF_S = 30.0
@@ -97,7 +96,7 @@ class Provider(AsyncJSONBaseProvider):
         """Call any method, and return its result as the JSON has it. Raises like `ask`."""
         return await self.ask(lambda: self.w3.manager.coro_request(cast("RPCEndpoint", method), params), tries=tries)
 
-    async def ask(self, question: Callable[[], Awaitable[T]], *, tries: int = DEFAULT_TRIES) -> T:
+    async def ask[T](self, question: Callable[[], Awaitable[T]], *, tries: int = DEFAULT_TRIES) -> T:
         """Run `question`, which calls `w3` and reads the result. Repeat it while the node is rate-limited or behind.
 
         Raises RuleRefused for a revert, and Refused for an error that we know to be final. Anything else is
@@ -145,7 +144,7 @@ class Provider(AsyncJSONBaseProvider):
         status, content, retry_after = await self._post(method, self.encode_rpc_request(method, params))
         try:
             body: object = self.decode_rpc_response(content)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             body = None
         if not isinstance(body, Mapping) or ("result" not in body and body.get("error") is None):
             if retry_after or status in {HTTPStatus.REQUEST_ENTITY_TOO_LARGE, HTTPStatus.TOO_MANY_REQUESTS}:

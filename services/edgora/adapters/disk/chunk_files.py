@@ -54,7 +54,7 @@ class ChunkFiles:
                     complete, account, task = _HEADER.unpack(file.read(_HEADER.size))
                     start = file.read(MAX_MANIFEST_BYTES)
                 manifest = Manifest.unpack(start[: Manifest.length(start)], bytes.fromhex(path.name))
-            except (struct_error, ValueError, WireError):
+            except struct_error, ValueError, WireError:
                 path.unlink()
                 continue
             used_ms = path.stat().st_mtime_ns // 1_000_000

@@ -86,7 +86,7 @@ def readable_rows(path: Path, table: str) -> Iterator[list[Any]]:
         while after < _MAX_ROWID:
             try:
                 row = database.execute(query, (after,)).fetchone()
-            except (sqlite3.DatabaseError, UnicodeDecodeError):
+            except sqlite3.DatabaseError, UnicodeDecodeError:
                 row = (after,)
             if row is None:
                 return

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import docker
 import msgspec
@@ -24,8 +24,6 @@ from edgora.foundation.decoding import prepared
 from edgora.ports.clock import Clock
 from edgora.ports.faults import Act, FaultOrder, Lie, NodeFault, State, allowed_order
 from edgora.wire.errors import Unavailable
-
-T = TypeVar("T")
 
 _NODE_SERVICE = re.compile(r"node([0-9]{1,2})")
 _ANY_VALIDATOR = "validators"
@@ -187,7 +185,7 @@ class DockerFaults:
         last_line = output.decode(errors="replace").strip().rpartition("\n")[2].strip()
         return ended.get("ExitCode") == 0, last_line
 
-    async def _call(self, call: Callable[[docker.APIClient], T]) -> T:
+    async def _call[T](self, call: Callable[[docker.APIClient], T]) -> T:
         """Make a blocking call of the SDK in a thread. Raises Unavailable."""
         try:
             return await asyncio.to_thread(lambda: call(self._engine))

@@ -1,7 +1,5 @@
 """`ports.faults.Faults` over HTTP. The server is a board, or the sidecar that injects faults for a board."""
 
-from typing import TypeVar
-
 import httpx2
 import msgspec
 
@@ -13,8 +11,6 @@ from edgora.wire.errors import Refused, Unavailable
 from edgora.wire.problems import error_from_problem
 from edgora.wire.rest import Problem
 from edgora.wire.urls import shown_url
-
-T = TypeVar("T")
 
 _TIMEOUT_S = 30.0
 """The request timeout. Killing or starting a container takes seconds on a busy machine."""
@@ -42,7 +38,7 @@ class HttpFaults:
     async def act(self, order: FaultOrder) -> NodeFault:
         return await self._request("POST", msgspec.json.encode(order), NodeFault)
 
-    async def _request(self, method: str, body: bytes | None, kind: type[T]) -> T:
+    async def _request[T](self, method: str, body: bytes | None, kind: type[T]) -> T:
         # Use a new connection for each call: calls are rare, and a restart of the sidecar would break a pooled one.
         # The server requires the header X-Edgora-Board, as a guard against requests from other web sites.
         async with async_http_client(transport=self._transport, timeout=_TIMEOUT_S) as http:
@@ -57,7 +53,7 @@ class HttpFaults:
             if reply.status_code == 200:
                 return msgspec.json.decode(reply.content, type=prepared(kind))
             problem = msgspec.json.decode(reply.content, type=prepared(Problem))
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             raise Unavailable(f"{self._url} answers with HTTP {reply.status_code}, and not as a board does") from None
         if problem.code == "http_404":  # no such route: this board cannot cause faults
             raise Refused(

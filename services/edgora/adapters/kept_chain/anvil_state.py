@@ -31,7 +31,7 @@ def prepare_state(path: Path, kept_blocks: int) -> int | None:
         return 0
     try:
         trimmed = _trimmed(json.loads(path.read_bytes()), kept_blocks)
-    except (LookupError, TypeError):  # another version of anvil
+    except LookupError, TypeError:  # another version of anvil
         return None
     write_state(path, json.dumps(trimmed, separators=(",", ":")).encode())
     return int(trimmed["best_block_number"])

@@ -389,7 +389,7 @@ class Links:
             return error.detail
         except Unavailable:
             pass  # our own API process is still starting
-        except (OSError, EOFError):
+        except OSError, EOFError:
             return "it hangs up during the handshake"
         return ""
 
@@ -438,7 +438,7 @@ class Links:
         except Refused as error:
             self._log_refusal(error.detail)
             return error.detail
-        except (OSError, EOFError):
+        except OSError, EOFError:
             return "" if connected else _HANGS_UP
         except Exception as error:  # asyncio's TLS raises other types too; a new connection may still work
             _log.exception("a link broke")

@@ -66,7 +66,7 @@ def _is_later(date: str | None, other: str | None) -> bool | None:
     try:
         first, second = parsedate_tz(date or ""), parsedate_tz(other or "")
         return mktime_tz(first) > mktime_tz(second) if first and second else None
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

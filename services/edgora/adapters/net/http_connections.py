@@ -65,7 +65,7 @@ def _most_of_one() -> int:
     """Return the connection limit per client: half of this process's limit on open files."""
     try:
         max_files = os.sysconf("SC_OPEN_MAX")
-    except (AttributeError, ValueError):  # Windows has no such limit
+    except AttributeError, ValueError:  # Windows has no such limit
         max_files = -1
     return max_files // 2 if max_files > 0 else 1_000_000  # -1 is "unlimited", as `ulimit -n` may say on macOS
 

@@ -8,13 +8,10 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from multiprocessing.connection import Connection, wait
-from typing import Any, TypeVar
+from typing import Any
 
 from edgora.foundation.gc_at_start import collect_seldom
 from edgora.ports.workers import MAX_ATTEMPTS, PieceLost
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 # Do not fork: the child could deadlock on a lock that another thread of the parent holds.
 _CONTEXT = multiprocessing.get_context("spawn")
@@ -28,7 +25,9 @@ class ProcessWorkers:
     def __init__(self, count: int) -> None:
         self.count = count
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
+    def run[Item, Result](
+        self, task: Callable[[Item], Result], items: Sequence[Item]
+    ) -> Iterator[tuple[Item, Result | PieceLost]]:
         waiting = deque((item, 1) for item in items)  # (item, number of its next attempt)
         busy: dict[Connection, tuple[_Worker, Item, int]] = {}
         idle: list[_Worker] = []
@@ -75,7 +74,7 @@ class _Worker:
         self._process.start()
         child_end.close()  # so that the pipe reports EOF when the process exits
 
-    def send_task(self, task: Callable[[Item], Result], item: Item) -> None:
+    def send_task[Item, Result](self, task: Callable[[Item], Result], item: Item) -> None:
         data = pickle.dumps((task, item))
         with suppress(OSError):  # the process has exited; `receive_result` reports that
             self.connection.send_bytes(data)
@@ -84,7 +83,7 @@ class _Worker:
         """Return the task's result. Raises the task's exception, or _WorkerDied if the process exited first."""
         try:
             data = self.connection.recv_bytes()
-        except (OSError, EOFError):
+        except OSError, EOFError:
             raise _WorkerDied from None
         result, error = pickle.loads(data)  # noqa: S301 - from our own process
         if error is not None:

@@ -19,7 +19,6 @@ from importlib import metadata
 from itertools import islice
 from pathlib import Path
 from queue import SimpleQueue
-from typing import TypeVar
 
 # Ray reads this variable on import. Without it, a cluster started here would listen on all network interfaces.
 os.environ.setdefault("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")
@@ -31,9 +30,6 @@ from ray import exceptions
 
 from edgora.ports.workers import MAX_ATTEMPTS, PieceLost, Workers
 from edgora.wire.errors import Refused, Unavailable
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 _MAX_IN_FLIGHT = 1_000
 """The limit on items that are submitted at a time. An autoscaling cluster sees the demand from these items."""
@@ -74,7 +70,9 @@ class _Cluster:
     def __init__(self) -> None:
         self.count = int(ray.cluster_resources().get("CPU", 1))
 
-    def run(self, task: Callable[[Item], Result], items: Sequence[Item]) -> Iterator[tuple[Item, Result | PieceLost]]:
+    def run[Item, Result](
+        self, task: Callable[[Item], Result], items: Sequence[Item]
+    ) -> Iterator[tuple[Item, Result | PieceLost]]:
         perform = ray.remote(num_cpus=1, max_retries=0)(_remote_function())
 
         def submit(item: Item) -> "Future[tuple[bytes, str]]":
@@ -122,7 +120,7 @@ def _remote_function() -> Callable[[bytes], tuple[bytes, str]]:
     return perform
 
 
-def _run_with_retries(
+def _run_with_retries[Item, Result](
     submit: Callable[[Item], "Future[Result]"], items: Sequence[Item], *worker_errors: type[Exception]
 ) -> Iterator[tuple[Item, Result | PieceLost]]:
     """Submit all items and yield each with its result.

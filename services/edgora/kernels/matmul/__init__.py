@@ -142,7 +142,7 @@ def _passes_freivalds(a: _Rows, b: _Rows, c: _Rows, rng: random.Random) -> bool:
     x = [rng.uniform(1.0, 2.0) for _ in b[0]]
 
     def times(rows: _Rows, vector: list[float]) -> list[float]:
-        return [math.fsum(map(float.__mul__, row, vector)) for row in rows]
+        return [math.fsum(map(float.__mul__, row, vector, strict=True)) for row in rows]
 
     def absolute(rows: _Rows) -> _Rows:
         return [tuple(map(abs, row)) for row in rows]

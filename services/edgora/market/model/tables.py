@@ -4,15 +4,11 @@ After each block, the market drains them: it collects their changes as writes to
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import Generic, TypeVar
 
 from edgora.wire.encoding.codec import decode, encode
 
-K = TypeVar("K")
-R = TypeVar("R")
 
-
-class Table(Generic[K, R]):
+class Table[K, R]:
     """Records of one kind by key. `letter` names the table in the keys of the ledger's state."""
 
     def __init__(
@@ -111,12 +107,12 @@ def int_key_codec(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes],
     return lambda key: key.to_bytes(width, "big"), lambda data: int.from_bytes(data, "big")
 
 
-def int_keyed_table(letter: str, width: int, kind: type[R]) -> Table[int, R]:
+def int_keyed_table[R](letter: str, width: int, kind: type[R]) -> Table[int, R]:
     """A table whose keys are integers of `width` bytes."""
     encode_key, decode_key = int_key_codec(width)
     return Table(letter, encode_key, decode_key, encode, lambda data: decode(data, kind))
 
 
-def bytes_keyed_table(letter: str, kind: type[R]) -> Table[bytes, R]:
+def bytes_keyed_table[R](letter: str, kind: type[R]) -> Table[bytes, R]:
     """A table whose keys are byte strings."""
     return Table(letter, bytes, bytes, encode, lambda data: decode(data, kind))

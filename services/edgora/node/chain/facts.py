@@ -22,6 +22,7 @@ Rule 7: providers charge for each call. While nobody waits for a real chain, it 
 import asyncio
 import logging
 from collections.abc import Sequence
+from itertools import batched
 
 from edgora.market.duties import head_due
 from edgora.market.payments.facts import is_known_kind
@@ -369,8 +370,8 @@ class ChainFacts:
         facts = [fact for fact in facts if is_known_kind(market.execution, fact.fact)]
         facts = [fact for fact in facts if not market.has_fact(fact, self._member.index)]
         codes: list[int] = []
-        for first in range(0, len(facts), MAX_IN_FLIGHT):
-            codes += await asyncio.gather(*(self._attest(fact) for fact in facts[first : first + MAX_IN_FLIGHT]))
+        for batch in batched(facts, MAX_IN_FLIGHT, strict=False):
+            codes += await asyncio.gather(*map(self._attest, batch))
         return codes
 
     async def _attest(self, fact: ChainFact) -> int:

@@ -118,7 +118,7 @@ class GasMeter:
                 return None
             try:
                 return self._proofs.for_contract(archived.settlement_tx)
-            except (NotFound, Unavailable):
+            except NotFound, Unavailable:
                 await self._member.wait_for_block(POLL_S / 4)
         return None
 

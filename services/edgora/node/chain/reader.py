@@ -11,7 +11,7 @@ together. They leave the ledger as it was, too.
 import asyncio
 from collections import deque
 from collections.abc import Sequence
-from itertools import groupby
+from itertools import batched, groupby
 from typing import NamedTuple
 
 from edgora.node.chain.rollback import kept_block
@@ -96,8 +96,7 @@ class FactReader:
         is_checked = len(doubtful) <= MAX_SINGLE_BLOCKS
         if not is_checked:
             doubtful = [number for number in doubtful if number > confirmed - MAX_SINGLE_BLOCKS]
-        for at in range(0, len(doubtful), _AT_ONCE):
-            numbers = doubtful[at : at + _AT_ONCE]
+        for numbers in batched(doubtful, _AT_ONCE, strict=False):
             answers = await asyncio.gather(*map(self._read_block, numbers), return_exceptions=True)
             for number, answer in zip(numbers, answers, strict=True):
                 if isinstance(answer, BaseException):

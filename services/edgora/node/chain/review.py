@@ -10,6 +10,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 
 import msgspec
 
@@ -152,8 +153,7 @@ class ChainReview:
     async def _difference(self, tally: Tally) -> str:
         checks: list[Callable[[Tally], Awaitable[str]]] = [self._compare_totals]
         for compare, keys in ((self._compare_accounts, [*tally.accounts]), (self._compare_locks, [*tally.locks])):
-            starts = range(0, len(keys), _VIEWS_PER_BLOCK)
-            checks += [partial(compare, keys[at : at + _VIEWS_PER_BLOCK]) for at in starts]
+            checks += [partial(compare, batch) for batch in batched(keys, _VIEWS_PER_BLOCK, strict=False)]
         for check in checks:
             if missing := await self._at_newest_block(tally, check):
                 return missing

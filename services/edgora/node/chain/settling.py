@@ -128,7 +128,7 @@ class Settle:
             return
         try:
             proof = self._proofs.for_contract(archived.settlement_tx)
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             return  # the header that covers the receipt is not certified yet
         await self._send(record, archived.tasks, proof, now)
 

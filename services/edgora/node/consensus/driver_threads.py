@@ -7,6 +7,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import batched
 from typing import NamedTuple
 
 from edgora.crypto.sign import recover
@@ -134,8 +135,7 @@ class StoreWriter:
             self._wake.clear()
             jobs = list(self._jobs)
             self._jobs.clear()
-            for first in range(0, len(jobs), _GROUP_JOBS):
-                group = jobs[first : first + _GROUP_JOBS]
+            for group in batched(jobs, _GROUP_JOBS, strict=False):
                 if len(group) <= _INLINE_BLOCKS and all(job.executed is not None for job in group):
                     self._perform(group)
                 else:

@@ -107,7 +107,7 @@ class LocalConsensus:
             timeout_ms=replica.timeout_ms,
             view_changes=driver.view_changes,
             alarm=driver.alarm or replica.halted,
-            voters=tuple(map(voter_view, servers, replica.validators)),
+            voters=tuple(map(voter_view, servers, replica.validators, strict=True)),
             steps=tuple(driver.steps),
             checkpoints=tuple(driver.checkpoints),
             evidence=tuple(

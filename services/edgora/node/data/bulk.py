@@ -8,13 +8,12 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from edgora.crypto.files import SealedBytes
 from edgora.crypto.seal import Envelope, SealError
 from edgora.crypto.sign import recover
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.foundation.timeouts import shielded, within
+from edgora.foundation.timeouts import shielded
 from edgora.market.audits.auditors import holders_in_order
 from edgora.node.data.content_keys import ContentKeys
 from edgora.node.data.early_results import EarlyResults
@@ -33,8 +32,6 @@ from edgora.wire.encoding.codec import decode, encode
 from edgora.wire.errors import NoSpace, NotFound, TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks import peer
-
-T = TypeVar("T")
 
 HOLD_PATIENCE_S = 1.0
 """If no server confirms its copy of a result within this time, one more server is asked."""
@@ -174,7 +171,7 @@ class Bulk:
         """See `Storage.reserve`."""
         self._storage.reserve(area, key, octets)
 
-    async def read_record(self, area: StorageArea, key: bytes, record_type: type[T]) -> T | None:
+    async def read_record[T](self, area: StorageArea, key: bytes, record_type: type[T]) -> T | None:
         """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
         data = await self.get(area, key)
         try:
@@ -321,8 +318,8 @@ class Bulk:
 
         fetch = first_of(self._other_servers(servers), fetch_from, MAX_SEALED_RESULT)
         try:
-            envelope, digest, server = await within(fetch, _LONGEST_RELAY_S)
-        except (Unavailable, TimeoutError):
+            envelope, digest, server = await asyncio.wait_for(fetch, _LONGEST_RELAY_S)
+        except Unavailable, TimeoutError:
             detail = "no holder of the result can be reached, or all have cleared it"
             raise Unavailable(detail, fix="ask one of the holders itself") from None
         copy = encode(ResultRecord(offer_id, code, digest, envelope))

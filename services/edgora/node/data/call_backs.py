@@ -6,7 +6,6 @@ import math
 import msgspec
 
 from edgora.foundation.decoding import prepared
-from edgora.foundation.timeouts import within
 from edgora.node.data.directory import Directory
 from edgora.ports.files import PeerApi
 from edgora.wire.errors import EdgoraError, Unavailable
@@ -38,9 +37,11 @@ class CallBacks:
             raise Unavailable("ask again in a second")
         self._called_s[server] = now_s
         try:
-            body = await within(self._http.get(document.endpoint, "/v1/info", _MAX_INFO_BYTES, _TIMEOUT_S), _TIMEOUT_S)
+            body = await asyncio.wait_for(
+                self._http.get(document.endpoint, "/v1/info", _MAX_INFO_BYTES, _TIMEOUT_S), _TIMEOUT_S
+            )
             return msgspec.json.decode(body, type=prepared(_Identity)) == _Identity(
                 f"0x{self._genesis_id.hex()}", server
             )
-        except (EdgoraError, TimeoutError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except EdgoraError, TimeoutError, msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return False

@@ -195,7 +195,7 @@ class Downloads:
             return msgspec.json.decode(body, type=prepared(JweEnvelope))
         except NotThere:
             return None
-        except (Conflict, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except Conflict, msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise Unavailable(f"server {server} sends a malformed log") from None
 
     async def module(self, server: int, digest: bytes, size: int, query: str = "") -> bytes:

@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import takewhile
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from edgora.crypto.files import checksum
 from edgora.node.data.quota import Owner, Quota
@@ -30,7 +30,6 @@ from edgora.wire.errors import Conflict, NoSpace, NotFound, Refused, TooMany
 from edgora.wire.market.transactions import MAX_PACK_BYTES
 from edgora.wire.tasks.files import CHUNK_BYTES, Manifest, reuse_chunk_memory
 
-T = TypeVar("T")
 _log = logging.getLogger("edgora.files")
 KEEP_MS = 7 * 24 * 3_600_000
 """How long a file is kept after its last use: a weekend or a few days off should not cost a second upload."""
@@ -116,7 +115,7 @@ class Files:
     def close(self) -> None:
         self._threads.shutdown(cancel_futures=True)
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
 
     # ---- finding and adding files

@@ -11,7 +11,6 @@ Rule 3: `Held`, this server's statement that it has a copy of a result, is signe
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 import msgspec
 from cachetools import FIFOCache
@@ -35,7 +34,6 @@ from edgora.wire.errors import EdgoraError, NotFound, Refused, TooLarge, Unavail
 from edgora.wire.market.transactions import Held, OfferFlag, TaskState
 from edgora.wire.tasks import peer
 
-T = TypeVar("T")
 AUTHORIZATION_WAIT_S = 2.0
 """How long a request waits for its authorization to appear in this node's copy of the ledger."""
 CACHED_KEYS = 256
@@ -178,7 +176,7 @@ class PeerAnswers:
                 raise Refused(refusal)
             await self._member.wait_for_block(remaining_s)
 
-    async def _load_record(self, area: StorageArea, offer_id: bytes, kind: type[T], label: str) -> T:
+    async def _load_record[T](self, area: StorageArea, offer_id: bytes, kind: type[T], label: str) -> T:
         record = await self._bulk.read_record(area, offer_id, kind)
         if record is None:
             raise NotFound(f"the {label} of task 0x{offer_id.hex()} is not here")

@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import TypeVar
 
 import msgspec
 
@@ -38,8 +37,6 @@ __all__ = [
     "opened_input",
 ]
 
-T = TypeVar("T")
-Part = TypeVar("Part", peer.Chunk, peer.InputAnswer, peer.ResultAnswer)
 
 MAX_SEALED_RESULT = MAX_OUTPUT + 1024 * 1024
 """The maximum size in bytes of a sealed result, including its envelope."""
@@ -134,7 +131,7 @@ class Peers:
         if (awaited := self._awaited_inputs.pop((server, push.offer_id), None)) is not None:
             awaited.set_result(push.answer)
 
-    async def _call(self, server: int, request: peer.Request, kind: type[T]) -> T:
+    async def _call[T](self, server: int, request: peer.Request, kind: type[T]) -> T:
         answer = decode_answer(await self._exchange(server, request))
         if isinstance(answer, peer.Refusal):
             raise Unavailable(f"server {server} refuses: {answer.detail}")
@@ -142,7 +139,7 @@ class Peers:
             raise Unavailable(f"server {server} answered with a {type(answer).__name__}")
         return answer
 
-    async def _download(
+    async def _download[Part: (peer.Chunk, peer.InputAnswer, peer.ResultAnswer)](
         self, server: int, request_at: Callable[[int], peer.Request], kind: type[Part], limit: int
     ) -> tuple[Part, bytes]:
         """Download data in chunks, at most `limit` bytes. Return the first answer and the complete data.
@@ -249,7 +246,7 @@ class Peers:
         return envelope, first.result_digest
 
 
-async def first_of(servers: Sequence[int], ask: Callable[[int], Awaitable[T]], octets: int = 0) -> T:
+async def first_of[T](servers: Sequence[int], ask: Callable[[int], Awaitable[T]], octets: int = 0) -> T:
     """Ask the servers in order and return the first answer. Raises Unavailable if all fail.
 
     A server that is slow for `octets` may go on, but the next one is asked beside it. So are those that have failed,

@@ -81,7 +81,7 @@ class DecisionLog:
             return
         try:
             tallies = msgspec.msgpack.decode(saved, type=prepared(list[RunningTally]))
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             _log.warning("the saved sums of decisions do not decode, and begin anew")
             return
         for tally in tallies:
@@ -95,7 +95,7 @@ class DecisionLog:
     def _on_message(self, data: bytes) -> None:
         try:
             decision = _decoder.decode(data)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             _log.warning("a decision does not decode", extra={"octets": len(data)})
             return
         servers = {placement.server for placement in decision.placements} - {None}

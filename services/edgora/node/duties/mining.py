@@ -9,7 +9,6 @@ Hashing runs in a thread, in short bursts, and only while a work round is open.
 
 import asyncio
 import logging
-from typing import TypeVar
 
 from edgora.market.mining import work_rounds
 from edgora.market.model.work_records import WorkRound
@@ -32,7 +31,6 @@ from edgora.wire.market.work import (
     work_prefix,
 )
 
-T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.mine")
 BURST_PAUSE_S = 0.1
 """The pause between two bursts of hashing."""
@@ -158,7 +156,7 @@ class MiningDuty:
             _log.info("grants", extra={"round": proposal.round, "policy": proposal.policy, "rule": code_name(code)})
 
 
-def _put_evicting(queue: "asyncio.Queue[T]", item: T) -> None:
+def _put_evicting[T](queue: "asyncio.Queue[T]", item: T) -> None:
     """Add `item` to the queue, dropping the oldest item if the queue is full."""
     if queue.full():
         queue.get_nowait()

@@ -105,7 +105,7 @@ class Rounds:
     def _on_answer(self, data: bytes) -> None:
         try:
             answer = _answer_decoder.decode(data)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             _log.warning("an allocator's answer does not decode", extra={"octets": len(data)})
             return
         if answer.node != self._member.index:

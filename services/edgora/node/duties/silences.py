@@ -3,7 +3,6 @@
 import asyncio
 import logging
 
-from edgora.foundation.timeouts import within
 from edgora.market.duties import abandoned_packs
 from edgora.node.data.peers import Peers
 from edgora.node.duties.workers import TaskWorkers
@@ -42,8 +41,8 @@ class Silences:
     async def _watch(self, report: Silent, executor: int) -> None:
         while not self._member.predict(Kind.SILENT, report).code:
             try:
-                await within(self._peers.describe(executor), _ANSWER_S)
-            except (TimeoutError, Unavailable):
+                await asyncio.wait_for(self._peers.describe(executor), _ANSWER_S)
+            except TimeoutError, Unavailable:
                 self.says = f"server {executor} was reported silent"
                 await self._member.submit_tx(Kind.SILENT, report)
             await asyncio.sleep(_ANSWER_S / 2)

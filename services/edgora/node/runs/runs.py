@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -56,7 +56,6 @@ from edgora.wire.market.transactions import (
 from edgora.wire.tasks import peer
 from edgora.wire.tasks.inputs import NOT_COMPILED, RunLog
 
-T = TypeVar("T")
 _log = logging.getLogger("edgora.duty.runs")
 FETCH_ATTEMPTS = 4
 """The number of attempts to fetch a task's input and module."""
@@ -435,7 +434,7 @@ class Runs:
                     raise
             await asyncio.sleep(FETCH_RETRY_S)
 
-    async def _fetched_or_brought(
+    async def _fetched_or_brought[T](
         self, duty: RunDuty, is_here: Callable[[], bool], fetch: Callable[[], Awaitable[T]]
     ) -> T:
         if not duty.input_withheld:

@@ -91,6 +91,6 @@ class Progresses:
                 return self._own_progress(offer_id)
             async with asyncio.timeout(_PATIENCE_S):
                 found = await self._peers.progress(executor, offer_id)
-        except (EdgoraError, TimeoutError):
+        except EdgoraError, TimeoutError:
             return _at("unknown")
         return found if found.stage in _SENTENCES else _at("unknown")

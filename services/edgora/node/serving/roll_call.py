@@ -6,7 +6,6 @@ import math
 import msgspec
 
 from edgora.foundation.decoding import prepared
-from edgora.foundation.timeouts import within
 from edgora.node.data.directory import Directory
 from edgora.node.serving.health import Health
 from edgora.node.view.member import Member
@@ -53,7 +52,7 @@ class RollCall:
             return None
         try:
             asking = self._http.get(document.endpoint, "/v1/status", _MAX_STATUS_BYTES, _TIMEOUT_S)
-            status = msgspec.json.decode(await within(asking, _TIMEOUT_S), type=prepared(rest.Status))
-        except (EdgoraError, TimeoutError, msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+            status = msgspec.json.decode(await asyncio.wait_for(asking, _TIMEOUT_S), type=prepared(rest.Status))
+        except EdgoraError, TimeoutError, msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             return None
         return status if status.server == server else None

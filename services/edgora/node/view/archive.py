@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -83,8 +83,6 @@ SAVE_EVERY = 64
 """The number of blocks between saves."""
 MAX_LATE_PROPOSALS = 64
 """The maximum number of late proposals recorded per round."""
-K = TypeVar("K", bytes, int)
-V = TypeVar("V")
 _TRANSFER_KINDS = {Deposited: "deposit", Exited: "withdrawal", OfferOpened: "lock", OfferRefunded: "refund"}
 _LATE_CODES = frozenset((Code.NO_ROUND, Code.WRONG_ROUND))
 _decoder: msgspec.msgpack.Decoder[events.Event] = decoder(events.Event)
@@ -177,7 +175,7 @@ class Archive:
             table.mark_saved()
         self._saved_height = self.height
 
-    def list_records(
+    def list_records[K: (bytes, int), V](
         self, records: RecordsByKey[K, V], cursor: str | None, labels: Mapping[str, int | bytes] = {}
     ) -> Iterator[tuple[int, V]]:
         """Return (serial number, record) for the records numbered below `cursor` that match `labels`, newest first."""

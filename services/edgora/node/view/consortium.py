@@ -1,14 +1,10 @@
 """Builds the resource /v1/consortium from the market's state."""
 
-from typing import TypeVar
-
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Server
 from edgora.market.tasks import permits, preference
 from edgora.node.view.resources import build
 from edgora.wire import rest
-
-P = TypeVar("P", bound=rest.Permit)
 
 
 def consortium_resource(execution: Execution, *, can_vote: bool) -> rest.Consortium:
@@ -44,7 +40,7 @@ def _seller(execution: Execution, server: Server) -> rest.SellerPermit:
     )
 
 
-def _permit(kind: type[P], execution: Execution, subject: int | bytes | None, **fields: object) -> P:
+def _permit[P: rest.Permit](kind: type[P], execution: Execution, subject: int | bytes | None, **fields: object) -> P:
     votes = permits.open_votes(execution, subject)
     votes_for, votes_against = ([voter for voter in votes if votes[voter] == side] for side in (True, False))
     return build(kind, votes_for=votes_for, votes_against=votes_against, **fields)

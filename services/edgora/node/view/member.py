@@ -27,7 +27,7 @@ _NO_TX_HASH = bytes(32)
 async def wait_at_most(seconds: float, awaitable: Awaitable[object]) -> None:
     """Wait for `awaitable` for at most `seconds`. On timeout, cancel it and return without an error."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(seconds):  # not wait_for: Python 3.11's may swallow a cancellation
+        async with asyncio.timeout(seconds):
             await awaitable
 
 

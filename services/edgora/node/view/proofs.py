@@ -127,7 +127,7 @@ class Proofs:
         tx_hash = resources.hex_of(digest)
         try:
             return [self.of_receipt(tx_hash, name), self.of_tx(tx_hash, name)]
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             return []  # not certified yet, or its block is older than this node's store
 
 

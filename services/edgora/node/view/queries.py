@@ -5,7 +5,6 @@ templates are in `wire.reasons`.
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from edgora.market.audits.slow_runs import is_claim
 from edgora.market.model.records import FINISHED
@@ -18,8 +17,6 @@ from edgora.wire import rest
 from edgora.wire.market.transactions import Reason, ResultCode, TaskState, filed_code, needs_confirming
 from edgora.wire.reasons import CONSENSUS_WAITS
 from edgora.wire.troubles import Trouble
-
-T = TypeVar("T")
 
 
 class Queries:

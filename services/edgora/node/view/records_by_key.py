@@ -2,20 +2,17 @@
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Generic, TypeVar
 
 import msgspec
 
 from edgora.ports.archive_store import ArchiveRecord, ArchiveStore, RecordKind
 from edgora.wire.encoding.codec import decoder
 
-K = TypeVar("K", bytes, int)
-V = TypeVar("V")
 RECORDS_PER_READ = 64
 _encoder = msgspec.msgpack.Encoder()
 
 
-class RecordsByKey(Generic[K, V]):
+class RecordsByKey[K: (bytes, int), V]:
     """A mapping from keys to mutable records.
 
     A caller may modify a record that it looked up, until the next call of `mark_saved`. `changed` therefore yields

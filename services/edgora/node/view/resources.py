@@ -7,7 +7,7 @@ request body.
 from dataclasses import MISSING, fields
 from enum import Enum
 from functools import cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -52,7 +52,6 @@ __all__ = [
     "voucher_of",
 ]
 
-T = TypeVar("T")
 _JSON_SCALARS = frozenset((int, str, bool, type(None)))
 _WIDE_INT_LENGTHS = frozenset((12, 16))
 """Byte strings of these lengths encode integers on the wire: u96 and u128."""
@@ -112,7 +111,7 @@ def _fields(kind: type[Any]) -> tuple[tuple[str, bool], ...]:
     return tuple((field.name, field.default is MISSING and field.default_factory is MISSING) for field in fields(kind))
 
 
-def build(resource_type: type[T], source: object = None, /, **overrides: object) -> T:
+def build[T](resource_type: type[T], source: object = None, /, **overrides: object) -> T:
     """Build the resource `resource_type` from the same-named attributes of `source`, converted with `jsonable`.
 
     `overrides` replaces fields, or supplies those that `source` lacks. A field that neither has keeps its default.

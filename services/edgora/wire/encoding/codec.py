@@ -4,14 +4,12 @@
 fixed-length, big-endian byte strings.
 """
 
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import WireError
-
-T = TypeVar("T")
 
 # U<n> is an unsigned integer of n bits, and B<n> is a string of n bytes.
 U8 = Annotated[int, msgspec.Meta(ge=0, le=2**8 - 1)]
@@ -97,13 +95,13 @@ def decoder(kind: Any) -> msgspec.msgpack.Decoder[Any]:
     return found
 
 
-def decode(data: bytes, kind: type[T]) -> T:
+def decode[T](data: bytes, kind: type[T]) -> T:
     """Decode `data` as `kind`. Raises WireError for a wrong shape, type, width or length, or a non-canonical form."""
     value: T = decode_with(decoder(kind), data, getattr(kind, "__name__", str(kind)))
     return value
 
 
-def decode_with(decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
+def decode_with[T](decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
     """Like `decode`, but with a given decoder, e.g. for a union of structures. `what` names the data in errors."""
     try:
         value: T = decoder.decode(data)

@@ -62,7 +62,7 @@ def _small_items(text: memoryview, *, use_float: bool = True) -> Iterator[list[A
             piece = list(of_chunk)
             yield piece if use_float else json.decode(_WITH_DECIMALS.encode(piece))
             lists += 1
-    except (ijson.JSONError, ArithmeticError, ValidationError):
+    except ijson.JSONError, ArithmeticError, ValidationError:
         if start - last_item > most_bytes:
             raise UnevenItems("One item is far longer than the others") from None
         if not use_float or _ENDLESS_NUMBER.search(text):

@@ -4,16 +4,12 @@
 release can read it. Keys start with "m/" for the market, then "s/" for a server or "a/" for an account.
 """
 
-from typing import TypeVar
-
 import msgspec
 
 from edgora.foundation.decoding import prepared
 from edgora.wire.encoding.codec import B20, B32, U16, U48, U96
 from edgora.wire.errors import WireError
 from edgora.wire.market.transactions import Advert
-
-R = TypeVar("R", bound=msgspec.Struct)
 
 
 def server_key(server: int) -> bytes:
@@ -82,7 +78,7 @@ class AccountTotals(msgspec.Struct, frozen=True, array_like=True):
     """The maximum cost of the UE's unfinished tasks that are paid by voucher."""
 
 
-def read_record(value: bytes, kind: type[R]) -> R:
+def read_record[R: msgspec.Struct](value: bytes, kind: type[R]) -> R:
     """Decode the leading fields of a proven record. Raises WireError."""
     try:
         return msgspec.msgpack.decode(value, type=prepared(kind))

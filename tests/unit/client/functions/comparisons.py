@@ -379,7 +379,7 @@ def f(): return hashlib.pbkdf2_hmac("sha256", b"word", b"salt", 10)
 # _hashlib.scrypt
 from hashlib import scrypt
 def f(): return scrypt
-# no longer has it
+# imghdr, which is not installed
 def f(): import imghdr
 # itertools.cycle
 def f(colours): return next(colours)
@@ -470,7 +470,7 @@ def _by_heading(text):
 
 SCRIPTS = (
     _by_heading(_SCRIPTS)
-    | (_by_heading(_LAZY_ANNOTATIONS) if sys.version_info >= (3, 14) else {})
+    | _by_heading(_LAZY_ANNOTATIONS)
     | {
         f"{value} {way}": _with_imports(_CLASSES + text.replace("VALUE", value))
         for value, turn in zip(_VALUES, cycle(_WAYS.items()))
@@ -479,5 +479,3 @@ SCRIPTS = (
 )
 REFUSED = _by_heading(_REFUSED)
 """By the words of the refusal. The working folder has data/a.txt."""
-if sys.version_info >= (3, 13):  # nor has the caller's Python
-    REFUSED["imghdr, which is not installed"] = REFUSED.pop("no longer has it")

@@ -168,7 +168,7 @@ class Sized(typing.Protocol):
 
 
 @dataclass
-class Box(typing.Generic[T]):
+class Box(typing.Generic[T]):  # noqa: UP046 - users write this too
     content: T
 
 

@@ -294,7 +294,7 @@ def test_every_estimator_answers_as_at_home_or_is_named():
         for method in ("predict", "predict_proba", "transform"):
             try:
                 there = getattr(estimator, method)(rows)
-            except (AttributeError, ValueError):  # it has no such method, or was fitted with what it cannot predict
+            except AttributeError, ValueError:  # it has no such method, or was fitted with what it cannot predict
                 continue
             here = getattr(got, method)(rows)
             here, there = (np.hstack(each) if type(each) is list else each for each in (here, there))

@@ -28,7 +28,7 @@ async def server(seen: list[bytes], *first: bytes) -> AsyncIterator[str]:
     async def until_end(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             await serve(reader, writer)
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             writer.close()
 
     listening = await asyncio.start_server(until_end, "127.0.0.1", 0)

@@ -222,7 +222,7 @@ def test_no_message_of_one_byzantine_peer_harms_a_replica(seed):
         try:
             data = encode_message(message)
             message = decode_message(data)
-        except (WireError, OverflowError, msgspec.ValidationError):
+        except WireError, OverflowError, msgspec.ValidationError:
             continue
         effects = solo.recv(3, message)
         assert effects.alarm is None
@@ -247,7 +247,7 @@ def test_a_cluster_with_a_babbling_member_goes_on():
             try:
                 for dest in (0, 1, 2):
                     cluster.step(dest, Recv(3, decode_message(encode_message(wild))))
-            except (WireError, OverflowError):
+            except WireError, OverflowError:
                 pass
         return False
 

@@ -19,7 +19,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from itertools import count
 from pathlib import Path
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 import msgspec
 import psutil
@@ -45,7 +45,6 @@ from edgora.allocator.learn.problem import Learning, Note, Progress, Stopped, ig
 from edgora.foundation.decoding import prepared
 from edgora.wire.errors import NotFound, Refused, Unavailable
 
-T = TypeVar("T")
 GRACE_S = 30.0
 """Seconds that a job gets to stop after it is asked to. Its process then exits by force."""
 _CHECK_TIMEOUT_S = 120.0
@@ -122,7 +121,7 @@ async def start_child(name: str, log: IO[bytes] | None = None) -> ChildProcess:
 # ---- in the child process --------------------------------------------------------------------------------------------
 
 
-def call_limited(memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
+def call_limited[T](memory_mb: int, work: Callable[..., T], *arguments: object) -> T:
     """Apply a job's priority and its memory and file size limits to this process, then call `work`."""
     _lower_priority()
     memory = memory_mb * 2**20

@@ -10,7 +10,7 @@ policies (`module:object`) run only from the command line, not as jobs. Every li
 
 import re
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal, TypeVar, cast
+from typing import Annotated, Any, Literal, cast
 
 import msgspec
 
@@ -21,7 +21,6 @@ from edgora.wire.encoding.large_json import LARGE_BYTES, check_count, is_object,
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.rest import Problem
 
-T = TypeVar("T")
 MAX_REQUEST_OCTETS = 16_777_216
 """Maximum size of a request in bytes. The largest instance takes about 10^7 bytes as JSON."""
 MAX_SEEDS = 10_000
@@ -166,7 +165,7 @@ class JobEvent(msgspec.Struct, frozen=True, omit_defaults=True):
     error: Problem | None = None
 
 
-def read_request(body: bytes, kind: type[T], what: str) -> T:
+def read_request[T](body: bytes, kind: type[T], what: str) -> T:
     """Parse a request. In a large one, an `instance` and a `solution` stay Raw, and the other values are counted first."""
     body = unquote_integers(body)
     if len(body) <= LARGE_BYTES:

@@ -243,7 +243,7 @@ def _value_at(body: bytes, field: str | None) -> object:
     """Return the value at the dotted path `field` of the JSON body, or UNSET if it is missing or too long to show."""
     try:
         value = msgspec.json.decode(body)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return msgspec.UNSET
     for part in (field or "").split("."):
         if not isinstance(value, dict) or part not in value:

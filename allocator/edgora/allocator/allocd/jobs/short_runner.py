@@ -4,7 +4,6 @@ import asyncio
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 import psutil
 
@@ -13,7 +12,6 @@ from edgora.allocator.allocd.jobs.process import call_limited, start_child
 from edgora.allocator.allocd.jobs.short_work import JOB_FIX, import_solvers
 from edgora.wire.errors import EdgoraError, NotFound, Refused, TooMany, Unavailable
 
-T = TypeVar("T")
 _MAX_REQUESTS = 8
 _WALL_S = 300.0
 """The limit for a request that gets little of the processor, with its wait for those before it."""
@@ -43,7 +41,7 @@ class ShortRunner:
         finally:
             self._requests -= 1
 
-    async def call(self, work: Callable[..., T], *arguments: object) -> T:
+    async def call[T](self, work: Callable[..., T], *arguments: object) -> T:
         """Return what `work` returns in the process. Raises its errors, Refused at a limit, and Unavailable."""
         try:
             async with asyncio.timeout(_WALL_S), self._turn:
@@ -58,7 +56,7 @@ class ShortRunner:
         except NotFound as error:  # an unknown name in a body is a 400
             raise Refused(error.detail, field=error.field, fix=error.fix) from None
 
-    async def _call(self, work: Callable[..., T], arguments: tuple[object, ...]) -> T:
+    async def _call[T](self, work: Callable[..., T], arguments: tuple[object, ...]) -> T:
         if self._child is None or self._child.has_ended:
             self._child = await start_child("requests")
         child = self._child
@@ -98,7 +96,7 @@ def _has_grown(child: ChildProcess) -> bool:
     return False
 
 
-def _call_timed(cpu_s: float, work: Callable[..., T], *arguments: object) -> T:
+def _call_timed[T](cpu_s: float, work: Callable[..., T], *arguments: object) -> T:
     """The timer's signal ends the process, even inside a library that never looks at a deadline."""
     signal.setitimer(signal.ITIMER_PROF, cpu_s)
     try:

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from importlib import import_module
 from logging.handlers import BufferingHandler
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 
@@ -22,7 +22,6 @@ from edgora.wire.encoding.exact_json import exact_json
 from edgora.wire.encoding.large_json import members
 from edgora.wire.errors import Refused, TooLarge
 
-T = TypeVar("T")
 JOB_FIX = 'ask for less, or POST it to /jobs with "kind": "solve" and its "problem"'
 _MAX_SOLVE_S = 30.0
 _MOST_WARNINGS = 10
@@ -119,7 +118,7 @@ def score(name: str, body: bytes) -> bytes:
     return _answer(msgspec.json.encode(report))
 
 
-def _read(body: bytes, kind: type[T]) -> T:
+def _read[T](body: bytes, kind: type[T]) -> T:
     try:
         return read_request(body or b"{}", kind, "the body")
     except Refused as error:

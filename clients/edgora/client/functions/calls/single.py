@@ -2,7 +2,7 @@
 
 import functools
 import inspect
-import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
@@ -59,7 +59,7 @@ def _accepts(function: Callable[..., Any], keyword: str) -> bool:
         inspect.signature(function, follow_wrapped=False).bind_partial(**{keyword: None})
     except TypeError:
         return False
-    except (ValueError, NameError):  # it has no signature, as `dict`, which takes any keyword
+    except ValueError, NameError:  # it has no signature, as `dict`, which takes any keyword
         pass
     return True
 
@@ -69,7 +69,7 @@ def _check_arguments(
 ) -> None:
     """Raise what Python would for arguments that do not fit, before the call is paid for."""
     try:
-        signature = inspect.signature(function, follow_wrapped=False, **{"annotation_format": 4} if sys.version_info >= (3, 14) else {})  # type: ignore[arg-type]  # as text  # fmt: skip
+        signature = inspect.signature(function, follow_wrapped=False, annotation_format=Format.STRING)
     except ValueError:  # a partial of a built-in
         return
     fixed = function.keywords if isinstance(function, functools.partial) else ()

@@ -6,16 +6,13 @@ import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import asynccontextmanager
-from typing import NamedTuple, ParamSpec, TypeVar
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from PIL import Image, ImageDraw
 
 from edgora.client import AsyncClient
 from edgora.lab.benchmarks.work.shaped_link import ShapedLink
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 LINKS = {"Wi-Fi": (0.01, 20e6, 50e6), "weak": (0.15, 250e3, 1e6), "tunnel": (0.15, 0.0, 0.0)}
 """The round trip in seconds, and the bits a second up and down."""
@@ -53,7 +50,7 @@ def picture(number: int) -> bytes:
 class SlowDevice(ThreadPoolExecutor):
     """As an event loop's default executor, it makes all work in threads take eight times its processor time."""
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         def slowly() -> T:
             began_s, used_s = time.monotonic(), time.thread_time()
             result = fn(*args, **kwargs)

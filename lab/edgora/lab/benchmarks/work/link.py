@@ -151,8 +151,7 @@ async def measure_plain_http(sizes: LinkSizes) -> dict[str, _Cost]:
 
 
 async def _answer_posts(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    # Python 3.11 logs a handler that ends cancelled, as this one does when the loop closes.
-    with closing(writer), suppress(asyncio.IncompleteReadError, OSError, asyncio.CancelledError):
+    with closing(writer), suppress(asyncio.IncompleteReadError, OSError):
         while True:
             head = await reader.readuntil(b"\r\n\r\n")
             length = re.search(rb"(?i)content-length: (\d+)", head)

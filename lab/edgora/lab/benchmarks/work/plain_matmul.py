@@ -20,7 +20,7 @@ class _Factors(BaseModel):
 @app.post("/v1/run/matmul")
 async def _matmul(factors: _Factors) -> dict[str, object]:
     columns = list(zip(*factors.b, strict=True))
-    product = [[sum(map(mul, row, column)) for column in columns] for row in factors.a]
+    product = [[sum(map(mul, row, column, strict=True)) for column in columns] for row in factors.a]
     return {"m": len(product), "n": len(columns), "c": product}
 
 

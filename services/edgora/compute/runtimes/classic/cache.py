@@ -113,7 +113,7 @@ class ArtifactCache:
             stored = path.read_bytes()
             payload = stored[_CHECKSUM_BYTES:]
             artifact = decode(payload, Artifact) if _with_checksum(payload) == stored else None
-        except (OSError, WireError):
+        except OSError, WireError:
             return None
         with suppress(OSError):  # a read-only folder still works
             os.utime(path)  # marks the file as recently used

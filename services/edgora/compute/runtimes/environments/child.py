@@ -310,7 +310,7 @@ class Child:
             return End(ResultCode.TRAP, f"it ended by a signal: {signal.strsignal(-self._status)}")
         try:
             written, size = self._scratch.written(call.output_bytes)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             return End(ResultCode.TRAP, "it wrote a file that cannot be read, or whose name is not UTF-8")
         if size > call.output_bytes:
             return End(ResultCode.OUTPUT, wanted_bytes=size + size_of(self._files.stdout))

@@ -167,7 +167,7 @@ class _NativeProcess:
         try:
             task = ProgramInput.unpack(plaintext)
             task.check([source.size for source in self._sources])
-        except (Refused, WireError):  # the message may quote the input
+        except Refused, WireError:  # the message may quote the input
             return End(ResultCode.BAD_INPUT, "the input is not that of a program")
         extents = [file.extent for file in task.files if file.extent is not None]
         size = sum(each.size for each in (task.stdin, *extents) if isinstance(each, Extent))

@@ -1,13 +1,12 @@
 """What a node and a worker say to each other. Each message is MessagePack, followed by one block of bytes."""
 
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 import msgspec
 
 from edgora.compute.runtimes.children.channel import Channel
 from edgora.foundation.decoding import prepared
 
-T = TypeVar("T")
 CACHE_S: Final = 600
 """How long a worker keeps a conversation that is not continued."""
 _MAX_HEAD_BYTES: Final = 2**20
@@ -60,6 +59,6 @@ def send(channel: Channel, head: msgspec.Struct, block: bytes = b"") -> None:
     channel.send(block)
 
 
-def receive(channel: Channel, kind: type[T], most_bytes: int | None = None) -> tuple[T, bytes]:
+def receive[T](channel: Channel, kind: type[T], most_bytes: int | None = None) -> tuple[T, bytes]:
     """Raises OSError or msgspec.DecodeError."""
     return msgspec.msgpack.decode(channel.receive(_MAX_HEAD_BYTES), type=prepared(kind)), channel.receive(most_bytes)

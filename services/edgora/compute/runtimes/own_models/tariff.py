@@ -194,7 +194,7 @@ class _Fitting:
         for powers, amount in sorted(amounts.items()):
             axes = tuple(axis for axis, power in zip(self._axes, powers, strict=True) for _ in range(power))
             if amount:
-                terms.append(_term(amount, divisor * prod(map(pow, lengths, powers)), axes))
+                terms.append(_term(amount, divisor * prod(map(pow, lengths, powers, strict=True)), axes))
         return Formula(tuple(terms))
 
 

@@ -143,7 +143,7 @@ def _imports_of(plaintext: bytes, files: Sequence[Readable]) -> ProgramInput | N
     try:
         task = ProgramInput.unpack(plaintext) if IMPORTS.encode() in plaintext else ProgramInput()
         task.check([file.size for file in files])
-    except (WireError, Refused):
+    except WireError, Refused:
         return None
     variables = dict(variable.partition("=")[::2] for variable in task.env)
     packages = tuple(file for file in task.files if file.path.startswith(f"{PACKAGES}/"))

@@ -6,7 +6,6 @@ from contextlib import suppress
 from fastapi import APIRouter, WebSocket, WebSocketDisconnect
 
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.foundation.timeouts import within
 from edgora.node.api.routes.lazy import lazy_router
 from edgora.node.runs.channels.executor import OpenPack
 from edgora.node.runs.runs import Runs
@@ -50,10 +49,10 @@ def router(member: Member, runs: Runs) -> APIRouter:
             offer_id, token = (bytes.fromhex(text.removeprefix("0x")) for text in named)
             listed = bytes.fromhex(socket.query_params.get("snippets", ""))[: MAX_SNIPPETS * ID_BYTES]
             snippet_ids = [listed[start : start + ID_BYTES] for start in range(0, len(listed), ID_BYTES)]
-            found = await within(find(offer_id), _ASSIGNMENT_S)
+            found = await asyncio.wait_for(find(offer_id), _ASSIGNMENT_S)
         except TimeoutError:
             found = Greeting("waiting")
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             await socket.close()
             return
         greeting = found if isinstance(found, Greeting) else found.connect(token, snippet_ids)

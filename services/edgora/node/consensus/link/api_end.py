@@ -9,10 +9,8 @@ import logging
 from collections.abc import AsyncIterator, Sequence
 from itertools import zip_longest
 from pathlib import Path
-from typing import TypeVar
 
 from edgora.adapters.background import BackgroundTasks
-from edgora.foundation.timeouts import within
 from edgora.node.consensus.link.connection import Connection, socket_address
 from edgora.node.consensus.link.frames import (
     AskHandover,
@@ -42,7 +40,6 @@ _CONNECT_S = 5.0
 _MIN_BACKOFF_S = 0.02
 _MAX_BACKOFF_S = 1.0
 
-T = TypeVar("T")
 
 _Submission = tuple[tuple[SignedTx, bytes], asyncio.Future[Admission]]
 """((transaction, its hash), the future of its admission)."""
@@ -147,10 +144,10 @@ class SocketConsensus:
         await self._background.stop()
         _resolve_all(self._queued, (), _CLOSED_MESSAGE)  # `_submit_batch` may have been cancelled before it ran
 
-    async def _request(self, request: Question, answer_type: type[T]) -> T:
+    async def _request[T](self, request: Question, answer_type: type[T]) -> T:
         if not self._connected.is_set():
             try:
-                await within(self._connected.wait(), _CONNECT_S)
+                await asyncio.wait_for(self._connected.wait(), _CONNECT_S)
             except TimeoutError:
                 raise Unavailable(f"the consensus process does not answer at {self._path}") from None
         if self._connection is None:
@@ -175,7 +172,7 @@ class SocketConsensus:
                     if isinstance(message, Stored):
                         self._height = max(self._height, message.height)
                         self._height_changed.set()
-            except (OSError, EOFError):
+            except OSError, EOFError:
                 backoff_s = _MIN_BACKOFF_S
             except WireError as error:
                 _log.error("%s", error.detail)

@@ -5,7 +5,6 @@ import logging
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -19,8 +18,6 @@ _log = logging.getLogger(__name__)
 _MAX_PATH_OCTETS = 100
 """Socket paths longer than this many bytes are made relative. The limit is 107 bytes on Linux and 103 on macOS."""
 
-T = TypeVar("T")
-
 
 class Connection:
     def __init__(self, writer: asyncio.StreamWriter, handler: Callable[[Question], Awaitable[object]]) -> None:
@@ -33,7 +30,7 @@ class Connection:
     def send(self, message: Message) -> None:
         write_frame(self.writer, message)
 
-    async def ask(self, question: Question, answer_type: type[T]) -> T:
+    async def ask[T](self, question: Question, answer_type: type[T]) -> T:
         """Send a request and decode its answer as `answer_type`. Raises Unavailable if refused or disconnected."""
         if self.writer.is_closing():
             raise Unavailable("the other half of this node is not up")

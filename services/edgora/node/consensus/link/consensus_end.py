@@ -67,7 +67,7 @@ class ConsensusSocket:
             async for message in connection.read_messages(reader):
                 if isinstance(message, Serve):  # this API process will answer the requests of other nodes
                     self._consensus.serve(partial(_forward_to_api, connection))
-        except (OSError, EOFError):
+        except OSError, EOFError:
             pass
         except WireError as error:
             _log.error("an API process was disconnected: %s", error.detail)

@@ -40,7 +40,7 @@ class PackAudit(AuditControl):
         try:
             given = ChannelInput.unpack(opened.plaintext)
             record = decode(MessageSeal(given.key, duty.offer_id, "record").open(sealed), CallsRecord)
-        except (SealError, WireError):
+        except SealError, WireError:
             raise wrong from None
         transcript, output = Transcript(duty.offer, duty.engine, given), record.output
         for call in record.calls:

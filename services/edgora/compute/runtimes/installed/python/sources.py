@@ -5,7 +5,6 @@ That data is only read, never loaded, so the same two wheels serve on every syst
 """
 
 import io
-import sys
 import tarfile
 import zipfile
 from collections.abc import Sequence
@@ -57,9 +56,6 @@ def _native_library(wheel: Path) -> bytes:
 
 
 def _frame(library: bytes, start: int) -> bytes:
-    if sys.version_info >= (3, 14):  # only a build needs it
-        from compression import zstd
-    else:
-        from backports import zstd
+    from compression import zstd  # only a build needs it
 
     return zstd.ZstdDecompressor().decompress(memoryview(library)[start:])
