@@ -173,11 +173,12 @@ services:
 
   redis: # the bus: what it forgets in a restart is proposed again
     <<: *hardened
-    image: redis:7.0-bookworm
+    image: redis:8.8
     attach: false
     user: redis
     tmpfs: ["/data:size=64m,mode=1777"]
-    command: [redis-server, --save, "", --appendonly, "no", --maxmemory, 48mb, --maxmemory-policy, volatile-ttl]
+    entrypoint: [redis-server] # the image's own script would load modules that we do not need
+    command: [--protected-mode, "no", --save, "", --appendonly, "no", --maxmemory, 48mb, --maxmemory-policy, volatile-ttl]
     restart: unless-stopped
     healthcheck: { <<: *health, test: [CMD, redis-cli, ping] }
 
@@ -399,7 +400,7 @@ services:
   prometheus: # profile `obs`: metrics of nodes and allocators, recording rules and alerts (docs/observing.md)
     <<: *hardened
     profiles: [obs]
-    image: prom/prometheus:v2.42.0
+    image: prom/prometheus:v2.53.3
     attach: false
     command:
       - --config.file=/etc/prometheus/prometheus.yml
@@ -414,7 +415,7 @@ services:
 
   # These never run. They keep the Dockerfile's base images on this host: otherwise BuildKit asks a registry at each `up`.
   base-python:
-    image: python:3.11-slim-bookworm
+    image: python:3.14-slim-trixie
     scale: 0
   base-foundry:
     image: ghcr.io/foundry-rs/foundry:v1.7.1

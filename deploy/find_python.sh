@@ -5,7 +5,7 @@
 # Wheels are missing for other interpreters and for builds without the GIL. Debian has ensurepip in a package of its own.
 probe='
 import sys, sysconfig
-if (3, 11) <= sys.version_info < (3, 15) and sys.version_info[:3] != (3, 14, 0) and sys.implementation.name == "cpython" and not sysconfig.get_config_var("Py_GIL_DISABLED"):
+if (3, 14, 1) <= sys.version_info < (3, 15) and sys.implementation.name == "cpython" and not sysconfig.get_config_var("Py_GIL_DISABLED"):
     from importlib.util import find_spec
     print(sys.executable if find_spec("ensurepip") else "python3.%d-venv" % sys.version_info[1])
 '
@@ -20,15 +20,15 @@ try() {
 
 try "${1:-python3}"
 IFS=:
-for name in python3 python3.14 python3.13 python3.12 python3.11 python; do
+for name in python3 python3.14 python; do
   for folder in $PATH; do try "$folder/$name"; done
 done
 if command -v uv >/dev/null; then
-  try "$(uv python find --no-project --managed-python '>=3.11,!=3.14.0,<3.15' 2>/dev/null)"
+  try "$(uv python find --no-project --managed-python '>=3.14.1,<3.15' 2>/dev/null)"
   uv python install --quiet --no-bin 3.14 >/dev/null 2>&1 && try "$(uv python find --no-project --managed-python 3.14 2>/dev/null)"
 fi
 if [ -n "$lacking" ]; then
   echo "This Python cannot make a virtual environment: apt install $lacking"
 else
-  echo "Edgora needs Python 3.11 to 3.14 (not 3.14.0), and none is here: install one, or a uv that can fetch one, or name it by make PY=PATH"
+  echo "Edgora needs Python 3.14 (not 3.14.0), and none is here: install one, or a uv that can fetch one, or name it by make PY=PATH"
 fi

@@ -21,7 +21,7 @@ from typing import Any
 
 ROOT = Path(__file__).parent.parent
 UV = (sys.executable, "-m", "uv")
-BILL_TOOL = "cyclonedx-bom==7.5.0"
+BILL_TOOL = "cyclonedx-bom==9.0.2"
 UNBILLED = {"dev", "docs", "references", "torch", "export", "chat", "zig"}
 """The extras that the bill of materials leaves out. Users need none but those with torch, whose build and gigabytes they choose."""
 IMAGES = {

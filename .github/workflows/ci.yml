@@ -24,7 +24,7 @@ jobs:
         stages:
           - check docs left-out
           - test-unprivileged test-compiled
-          - test-older test-oldest
+          - test-oldest
           - test-computing
           - test-services
           - test-live test-ray
@@ -56,34 +56,30 @@ jobs:
           path: run/ci
 
   windows:
-    name: the client (Python ${{ matrix.python }}, Windows)
+    name: the client (Windows)
     runs-on: windows-2025
     timeout-minutes: 20
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.14"]
     steps:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - run: python -m pip install --constraint constraints.txt ".[gateway,chain,solve]" pytest
       # This runner has no Linux containers, and so no servers. `make test-full` runs the rest under Wine.
       - run: python -m pytest tests/windows/check_alone.py
 
   newcomer:
-    name: make ${{ matrix.targets }} (Python ${{ matrix.python }}, ${{ matrix.system }})
+    name: make ${{ matrix.targets }} (${{ matrix.system }})
     runs-on: ${{ matrix.system }}
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
         include:
-          - { system: ubuntu-24.04, python: "3.14", targets: demo test-integration }
-          - { system: macos-15, python: "3.14", targets: demo test }
+          - { system: ubuntu-24.04, targets: demo test-integration }
+          - { system: macos-15, targets: demo test }
     steps:
       - uses: actions/checkout@v5
         with:
@@ -91,7 +87,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - uses: actions/setup-node@v5
         with:
           node-version: 26

@@ -10,14 +10,14 @@
 # First, because an engine without BuildKit builds every stage above the one that it is asked for, and this beside `node`.
 # So it must share no layer with `base`: both builds would make that layer, and if the later images took the chain's
 # copy, each would build everything again.
-FROM python:3.11-slim-bookworm AS keeper
+FROM python:3.14-slim-trixie AS keeper
 COPY deploy/images/copy_imported.py services /src/
 RUN python /src/copy_imported.py /for/chain edgora.adapters.kept_chain.keeper
 
 FROM ghcr.io/foundry-rs/foundry:v1.7.1 AS foundry
 
 # Foundry's user and home, to which the volumes of earlier releases belong.
-FROM python:3.11-slim-bookworm AS chain
+FROM python:3.14-slim-trixie AS chain
 COPY --from=foundry /usr/local/bin/anvil /usr/local/bin/cast /usr/local/bin/
 RUN install -d -o 1000 -g 1000 /home/foundry
 COPY --from=keeper /for/chain /src
@@ -25,7 +25,7 @@ ENV PYTHONUNBUFFERED=1 HOME=/tmp PYTHONPATH=/src
 USER 1000:1000
 ENTRYPOINT ["python", "-m", "edgora.adapters.kept_chain.keeper", "/home/foundry/anvil.json", "anvil"]
 
-FROM python:3.11-slim-bookworm AS base
+FROM python:3.14-slim-trixie AS base
 RUN groupadd --gid 10001 edgora \
  && useradd --uid 10001 --gid 10001 --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin edgora
 ENV PYTHONUNBUFFERED=1 HOME=/tmp

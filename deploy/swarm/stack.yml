@@ -109,10 +109,11 @@ services:
       resources: { limits: { memory: "${EDGORA_NODE_MEMORY:-4g}", pids: 1024 } }
   redis: # the bus between nodes and allocators: what it forgets is proposed again
     <<: *hardened
-    image: redis:7.0-bookworm
+    image: redis:8.8
     user: redis
     volumes: [{ type: tmpfs, target: /data, tmpfs: { size: 67108864 } }]
-    command: ["redis-server", "--save", "", "--appendonly", "no", "--maxmemory", "48mb", "--maxmemory-policy", "volatile-ttl"]
+    entrypoint: ["redis-server"] # the image's own script would load modules that we do not need
+    command: ["--protected-mode", "no", "--save", "", "--appendonly", "no", "--maxmemory", "48mb", "--maxmemory-policy", "volatile-ttl"]
     deploy: { endpoint_mode: dnsrr, resources: { limits: { memory: 96m } } }
   allocators: # one process and policy a node
     <<: *hardened

@@ -67,7 +67,13 @@ def test_every_page_and_section_that_the_source_cites_is_there() -> None:
         file for folder in SOURCES for file in (ROOT / folder).rglob("*.*") if file.suffix in KINDS and file.is_file()
     ]
     lost = []
-    for file in [*files, ROOT / "docker-compose.yml", ROOT / "pyproject.toml", ROOT / "Makefile"]:
+    for file in [
+        *files,
+        ROOT / "docker-compose.yml",
+        ROOT / "pyproject.toml",
+        ROOT / "Makefile",
+        ROOT / ".ci/targets.mk",
+    ]:
         for name, anchor, numbers in CITATION.findall(file.read_text()):
             match cited(name, file):
                 case [page]:

@@ -12,7 +12,7 @@ from support.plugins.sizes import sized
 pytestmark = [pytest.mark.docker, CONTAINER_TIMEOUT]
 
 FOLDER = ROOT / "deploy" / "prometheus"
-IMAGE = "prom/prometheus:v2.42.0"
+IMAGE = "prom/prometheus:v2.53.3"
 ALERTS = {
     "EdgoraAlarm",
     "EdgoraChainTrouble",

@@ -78,7 +78,7 @@ def test_the_source_archive_installs_what_the_wheel_holds(released: Path, tmp_pa
 @pytest.mark.slow
 def test_the_bill_lists_what_is_installed_and_what_was_copied(released: Path) -> None:
     [path] = released.glob("*.cdx.json")
-    tool = ("--from", "cyclonedx-bom==7.5.0", "--with", "rfc3987")  # its default checker of URLs is slow
+    tool = ("--from", "cyclonedx-bom==9.0.2", "--with", "rfc3987")  # its default checker of URLs is slow
     valid = (*UV, "tool", "run", "--quiet", *tool, "python", "-c", BILL_IS_VALID)
     assert run(*valid, data=path.read_bytes()).stdout.decode().strip() == "None"
     bill = msgspec.json.decode(path.read_bytes())

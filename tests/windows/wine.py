@@ -8,7 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 FOLDER = ROOT / "run/windows"
-PYTHON, VERSION = FOLDER / "python", "3.12"
+PYTHON, VERSION = FOLDER / "python", "3.14"
 COMMAND = ["wine", str(PYTHON / "python.exe")]
 """It starts only if its three streams are pipes or a terminal. Linux's / is the drive Z:."""
 ENVIRONMENT = {

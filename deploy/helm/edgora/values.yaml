@@ -50,7 +50,7 @@ images:
   fleet: "" # default: edgora-fleet, likewise
   science: "" # default: edgora-science, likewise
   chain: ghcr.io/foundry-rs/foundry:v1.7.1
-  redis: redis:7.0-bookworm
+  redis: redis:8.8
 imagePullSecrets: []
 
 storage:

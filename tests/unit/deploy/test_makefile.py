@@ -18,8 +18,8 @@ class Machine:
     def __init__(self, folder: Path) -> None:
         self.bin, self.checkout = folder / "bin", folder / "checkout"
         self.bin.mkdir()
-        (self.checkout / "deploy").mkdir(parents=True)
-        for name in ("Makefile", "pyproject.toml", "constraints.txt", "deploy/find_python.sh"):
+        for name in ("Makefile", ".ci/targets.mk", "pyproject.toml", "constraints.txt", "deploy/find_python.sh"):
+            (self.checkout / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, self.checkout / name)
         (self.bin / "sh").symlink_to(shutil.which("sh"))
 
@@ -28,9 +28,9 @@ class Machine:
         (self.bin / name).chmod(0o755)
         return self.bin / name
 
-    def python(self, name: str, minor: int, *, has_venv: bool = True) -> None:
+    def python(self, name: str, minor: int, patch: int = 1, *, has_venv: bool = True) -> None:
         """This Python, which claims another version."""
-        claims = f"import sys, sysconfig, importlib.util as u; sys.version_info = (3, {minor}, 1); "
+        claims = f"import sys, sysconfig, importlib.util as u; sys.version_info = (3, {minor}, {patch}); "
         claims += f"sys.executable = '{self.bin / name}'; u.find_spec = lambda _: {has_venv}; exec(sys.argv[1])"
         self.program(name, f'exec {shlex.quote(sys.executable)} -S -c "{claims}" "$2"')
 
@@ -53,10 +53,12 @@ def machine(tmp_path: Path) -> Machine:
     return Machine(tmp_path)
 
 
-@pytest.mark.parametrize(("minor", "taken"), [(10, "python3.12"), (11, "python3"), (14, "python3"), (15, "python3.12")])
-def test_a_python_that_does_not_fit_gives_way_to_one_that_does(machine: Machine, minor: int, taken: str) -> None:
-    machine.python("python3", minor)
-    machine.python("python3.12", 12)
+@pytest.mark.parametrize(
+    ("version", "taken"), [((13, 9), "python"), ((14, 0), "python"), ((14, 1), "python3"), ((15, 0), "python")]
+)
+def test_a_python_that_does_not_fit_gives_way_to_one_that_does(machine: Machine, version: tuple, taken: str) -> None:
+    machine.python("python3", *version)
+    machine.python("python", 14)
     assert machine.make("-n", "demo").stdout.startswith(f"'{machine.bin / taken}' -m venv")
 
 
@@ -73,17 +75,17 @@ def test_uv_fetches_a_python(machine: Machine) -> None:
 def test_what_is_lacking_is_said_in_one_line(machine: Machine) -> None:
     machine.python("python3", 15)
     machine.program("uv", "echo no network >&2; exit 2")
-    assert "needs Python 3.11 to 3.14" in machine.refusal("demo")
-    machine.python("python3", 13, has_venv=False)
-    assert "apt install python3.13-venv" in machine.refusal("demo")
-    machine.python("python3", 13)
+    assert "needs Python 3.14" in machine.refusal("demo")
+    machine.python("python3", 14, has_venv=False)
+    assert "apt install python3.14-venv" in machine.refusal("demo")
+    machine.python("python3", 14)
     assert "needs node" in machine.refusal("test")
     assert "needs npm" in machine.refusal("up")
 
 
 @pytest.mark.parametrize("goal", ["test", "test-integration", "gas"])
 def test_a_node_before_26_is_refused(machine: Machine, goal: str) -> None:
-    machine.python("python3", 11)
+    machine.python("python3", 14)
     machine.program("npm", "")
     machine.program("node", "echo v24.11.0")
     assert "needs Node 26 or later" in machine.refusal(goal)

@@ -27,7 +27,8 @@ spec: # the bus between nodes and allocators: what it forgets is proposed again
       containers:
         - name: redis
           image: {{ .Values.images.redis }}
-          args: [redis-server, --save, "", --appendonly, "no", --maxmemory, 48mb, --maxmemory-policy, volatile-ttl]
+          command: [redis-server] # the image's own script would load modules that we do not need
+          args: [--protected-mode, "no", --save, "", --appendonly, "no", --maxmemory, 48mb, --maxmemory-policy, volatile-ttl]
           ports:
             - { name: redis, containerPort: 6379 }
           readinessProbe:
