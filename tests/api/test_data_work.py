@@ -82,14 +82,15 @@ async def test_an_unchecked_native_channel_can_still_be_audited(platform, edge):
             await near.audit()
 
 
-def test_one_who_only_approves_science_keeps_to_the_lock_in_use(science, tmp_path_factory):
+@pytest.mark.parametrize("lock", ["science-1", "science-2"])
+def test_one_who_only_approves_science_keeps_to_the_lock_in_use(science, tmp_path_factory, lock):
     packages, socket = EnvironmentFolder(FOLDER).packages(read_lock("science")), tmp_path_factory.mktemp("s") / "s"
     with (
         Virtual(settings={"approved_environments": "science", "environments": "none"}) as platform,
         platform.client(verify=False) as edge,
     ):
         assert edge.call(root, np.float64(4)) == ("wasi", "2.0"), "no server runs an environment yet"
-        with closing(released := Service(read_lock("science-1")._replace(imports=("numpy",)), packages, socket)):
+        with closing(released := Service(read_lock(lock)._replace(imports=("numpy",)), packages, socket)):
             platform.simulated.settings["environments"] = str(socket)
             platform.run(platform.simulated.reboot(2, seconds=1))
             platform.until(lambda: released.runtime in platform.simulated.ledger.market.engines())

@@ -73,9 +73,13 @@ def test_a_wheel_is_installed_only_with_its_hash_and_if_it_imports(lock, tmp_pat
         folder.extended(["absent"])
 
 
-def test_the_released_lock_of_science_keeps_its_name_and_digest():
-    released, newest = (read_lock(source).environment for source in ("science-1", "science"))
-    assert released[:2] == ("science", "cd33201affffa2ca3652451192194e3b")
+@pytest.mark.parametrize(
+    ("source", "digest"),
+    [("science-1", "cd33201affffa2ca3652451192194e3b"), ("science-2", "65c366e7a23e83eb08c97163563870e4")],
+)
+def test_a_released_lock_of_science_keeps_its_name_and_digest(source, digest):
+    released, newest = read_lock(source).environment, read_lock("science").environment
+    assert released[:2] == ("science", digest)
     assert newest.packages.keys() >= {*released.packages, "pyarrow", "matplotlib"}
 
 

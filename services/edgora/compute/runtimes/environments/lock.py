@@ -12,8 +12,7 @@ from edgora.wire.errors import Refused
 from edgora.wire.tasks.environments import DIGEST_LENGTH, NAME, SCIENCE, Environment
 from edgora.wire.tasks.runtimes import RUNTIMES
 
-FIRST_SCIENCE: Final = "science-1"
-SHIPPED: Final = (SCIENCE, FIRST_SCIENCE)
+SHIPPED: Final = (SCIENCE, "science-2", "science-1")
 """The locks that come with Edgora, newest first. Each is a version of the environment `science`."""
 _MAX_BYTES: Final = 2**22
 _MAX_ADVERT_LINES: Final = 4
