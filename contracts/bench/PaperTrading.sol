@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-pragma solidity 0.8.37;
+pragma solidity 0.8.39;
 
 /// @title The trading contract of the BaaS paper, its two functions written plainly (contracts.md 10).
 /// @notice One record a trade, one payment a trade, nothing packed and nothing batched: the yardstick that

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-pragma solidity 0.8.37;
+pragma solidity 0.8.39;
 
 /// @title Proofs of the PBFT ledger: header hash, quorum certificate, Merkle path, strict signatures.
 /// @notice Results depend only on the arguments, on ecrecover and on the validator page (a contract whose code is the

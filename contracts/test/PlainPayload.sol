@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
-pragma solidity 0.8.37;
+pragma solidity 0.8.39;
 
 /// @title The payload of contracts.md 6 read in plain words: the reference that the fast path is compared with.
 /// @notice No assembly, no unchecked arithmetic, no packing; slow and obvious. Tests only.

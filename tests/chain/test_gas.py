@@ -56,7 +56,7 @@ def test_the_guide_shows_the_papers_functions_beside_ours() -> None:
 
 def test_the_guide_sets_the_papers_five_users_beside_ours() -> None:
     guide = (Path(__file__).parents[2] / "docs/gas.md").read_text()
-    found = compare_five_users(gas_table(), (164_612, 60_765))  # test_paper_trading.py measures these
+    found = compare_five_users(gas_table(), (164_609, 60_762))  # test_paper_trading.py measures these
     rows = [f"| {way} | {gas:,} | {paper_ether(gas):.4f} | {paper_usd(gas):.4f} |" for way, gas in found.items()]
     assert rows[0].endswith("| 4,075,775 | 0.0815 | 15.8955 |"), "as Table III prints them"
     assert "\n".join(rows) in guide

@@ -11,7 +11,7 @@ from edgora.gas.paper_trading import measure_paper_trading
 @pytest.mark.skipif(find_anvil() is None, reason="no anvil")
 def test_gas_of_a_plain_trade_repeats_to_the_unit() -> None:
     creation, trading = measure_paper_trading()
-    assert (creation, trading) == (164_612, 60_765)
+    assert (creation, trading) == (164_609, 60_762)
 
 
 def test_its_record_is_plain() -> None:

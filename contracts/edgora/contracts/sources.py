@@ -14,7 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 ARTIFACTS = Path(__file__).resolve().parent / "artifacts"
 SOURCES = {"Settlement": "src/Settlement.sol", "Regions": "src/Regions.sol", "PaperTrading": "bench/PaperTrading.sol"}
 """The file that defines each contract. The last is a paper's contract, built only to compare gas costs."""
-SOLC_VERSION = "0.8.37"
+SOLC_VERSION = "0.8.39"
 SETTINGS: Mapping[str, object] = {
     "optimizer": {"enabled": True, "runs": 200},
     "viaIR": True,
