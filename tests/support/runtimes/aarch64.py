@@ -1,10 +1,10 @@
-"""Debian's Python for ARM under qemu, with the libraries of the sandbox. The first use downloads 30 MB into the cache."""
+"""conda-forge's Python for ARM under qemu, with the libraries of the sandbox. The first use downloads 120 MB into the cache."""
 
 import os
-import platform
 import shutil
 import subprocess
 import sys
+import sysconfig
 import zlib
 from importlib.metadata import version
 from pathlib import Path
@@ -23,41 +23,28 @@ LIBRARIES = [
     )
 ]
 _CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "edgora/ci")
-FOLDER = _CACHE / f"aarch64-{zlib.crc32(str(LIBRARIES).encode()):x}"
-LACKS = ", ".join(tool for tool in ("qemu-aarch64", "apt-get", "dpkg-deb") if not shutil.which(tool))
-if not LACKS and platform.freedesktop_os_release()["ID"] != "debian":
-    LACKS = "Debian's mirrors"  # Ubuntu's have no arm64
+VERSION, GLIBC = sysconfig.get_python_version(), "2.34"
+FOLDER = _CACHE / f"aarch64-{zlib.crc32(str([VERSION, *LIBRARIES]).encode()):x}"
+LACKS = ", ".join(tool for tool in ("qemu-aarch64", "micromamba") if not shutil.which(tool))
 
 
 def python() -> Path:
     """Return a script that is that Python. It is also its `sys.executable`, so child processes are emulated too."""
     script, system = ROOT / "run/python-aarch64", FOLDER / "system"
     if not (FOLDER / "whole").exists():
-        _unpack_debians_python(system)
-        real = (system / "usr/bin/python3").resolve()
+        shutil.rmtree(FOLDER, ignore_errors=True)
+        create = ["micromamba", "create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"]
+        create += ["--platform", "linux-aarch64", "--prefix", system]
+        packages = f"python={VERSION}", f"sysroot_linux-aarch64={GLIBC}"
+        subprocess.run([*create, *packages], env=os.environ | {"CONDA_OVERRIDE_GLIBC": GLIBC}, check=True)
         pip = [Path(sys.executable).with_name("uv"), "pip", "install", "--quiet", "--python", sys.executable]
-        pip += ["--python-platform", "aarch64-manylinux_2_34", "--python-version", real.name.removeprefix("python")]
+        pip += ["--python-platform", f"aarch64-manylinux_{GLIBC.replace('.', '_')}"]
         subprocess.run([*pip, "--target", FOLDER / "site", "-c", ROOT / "constraints.txt", *LIBRARIES], check=True)
         (FOLDER / "whole").touch()
     script.parent.mkdir(exist_ok=True)
     script.write_text(f"""#!/bin/sh
-export PYTHONHOME='{system}/usr' PYTHONPATH='{FOLDER}/site:{ROOT}/services' PYTHONDONTWRITEBYTECODE=
-exec qemu-aarch64 -cpu cortex-a72 -L '{system}' -0 "$0" '{(system / "usr/bin/python3").resolve()}' "$@"
+export PYTHONHOME='{system}' PYTHONPATH='{FOLDER}/site:{ROOT}/services' PYTHONDONTWRITEBYTECODE=
+exec qemu-aarch64 -cpu cortex-a72 -L '{system}/aarch64-conda-linux-gnu/sysroot' -0 "$0" '{system}/bin/python{VERSION}' "$@"
 """)
     script.chmod(0o755)
     return script
-
-
-def _unpack_debians_python(system: Path) -> None:
-    """apt gets a state of its own, so this needs no root and installs nothing."""
-    state = FOLDER / "apt"
-    for name in ("lists", "archives"):
-        (state / name / "partial").mkdir(parents=True, exist_ok=True)
-    (state / "status").touch()
-    options = ["APT::Architecture=arm64", "APT::Architectures=arm64", "Debug::NoLocking=1", f"Dir::Cache={state}"]
-    options += [f"Dir::State::Lists={state}/lists", f"Dir::State::status={state}/status"]
-    apt = ["apt-get", "-qq", *(word for option in options for word in ("-o", option))]
-    subprocess.run([*apt, "update"], check=True)
-    subprocess.run([*apt, "install", "--download-only", "--no-install-recommends", "python3"], check=True)
-    for package in state.glob("archives/*.deb"):
-        subprocess.run(["dpkg-deb", "--extract", package, system], check=True)

@@ -1,4 +1,4 @@
-"""The classic runtime gives what release 600788a8 gave: code, fuel, output and trace.
+"""The classic runtime gives what release 600788a8 gave, on each wasmtime that we allow: code, fuel, output and trace.
 
 `classic_record.json` is what this file printed when it was run as a program with that release.
 """
@@ -74,9 +74,10 @@ def record(sandbox):
 
 def test_runs_end_as_they_did_in_the_release(sandbox):
     recorded = json.loads((HERE / "classic_record.json").read_text())
-    if ENGINE.split()[:3] != recorded["engine"].split()[:3]:
-        pytest.skip("another wasmtime or processor family counts other fuel")
-    assert record(sandbox) == recorded
+    _, _, target, settings = recorded["engine"].split()
+    if ENGINE.split()[2] != target:
+        pytest.skip("another processor family counts other fuel")
+    assert (ENGINE.split()[3], record(sandbox)["runs"]) == (settings, recorded["runs"])
 
 
 if __name__ == "__main__":

@@ -21,7 +21,7 @@ from unit.compute.wasi_runtime.test_agreement import every_float_operation
 
 pytestmark = pytest.mark.timeout(1800)
 on_two_processors = pytest.mark.skipif(
-    bool(aarch64.LACKS) or platform.machine() != "x86_64", reason="needs Debian on x86, with qemu-user"
+    bool(aarch64.LACKS) or platform.machine() != "x86_64", reason="needs x86, qemu-user and micromamba"
 )
 
 SERVER = """
