@@ -102,7 +102,7 @@ class Cluster:
         url = self._urls[node.name]
         try:
             return {**self._read(f"{url}/v1/status"), "tolerance": self._read(f"{url}/v1/tolerance")}
-        except OSError, HTTPException, ValueError:
+        except (OSError, HTTPException, ValueError):
             return None
 
     def remove(self, node: Node) -> None:
