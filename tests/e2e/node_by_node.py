@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 import os
+import sys
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
@@ -43,6 +44,16 @@ class Installation(NamedTuple):
 
 
 THIS = Installation(EDGORA, os.environ)
+EARLIER_WASMTIME = "50.0.1"
+"""The version of 0.10.0, which this release still allows."""
+
+
+def with_earlier_wasmtime(folder: Path) -> Installation:
+    """This release, before its operator moves the engine."""
+    uv = (sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable)
+    run(*uv, "--no-deps", "--target", str(folder), f"wasmtime=={EARLIER_WASMTIME}")
+    path = os.pathsep.join(filter(None, (str(folder), os.environ.get("PYTHONPATH"))))
+    return Installation(THIS.command, {**os.environ, "PYTHONPATH": path})
 
 
 class Load:

@@ -2,18 +2,15 @@
 
 import asyncio
 import json
-import os
-import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import msgspec
 import pytest
 
-from e2e.node_by_node import NODES, THIS, Consortium, Installation, Load, founded
-from e2e.stack import run
+from e2e.node_by_node import EARLIER_WASMTIME, NODES, THIS, Consortium, Load, founded, with_earlier_wasmtime
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.client import AsyncClient, Program
-from edgora.compute.runtimes.registry import engine_ids
 from support.platforms.embedded import binary, wallet
 from support.platforms.waiting import until_served
 
@@ -23,8 +20,7 @@ pytestmark = [
     pytest.mark.skipif(find_anvil() is None, reason="no anvil binary is found"),
 ]
 
-NEWER = "51.0.0"
-"""The version after the one in constraints.txt."""
+NEWER = version("wasmtime")
 SCENARIO = {
     "market.batch_ms": 1_000,
     "market.audit_bps": 10_000,
@@ -33,37 +29,28 @@ SCENARIO = {
 EXITS_WITH_0 = '(module (memory (export "memory") 1) (func (export "_start")))'
 
 
-@pytest.fixture
-def newer(tmp_path: Path) -> Installation:
-    """This release with the newer wasmtime."""
-    folder = str(tmp_path / "wasmtime")
-    uv = (sys.executable, "-m", "uv", "pip", "install", "--python", sys.executable)
-    run(*uv, "--no-deps", "--target", folder, f"wasmtime=={NEWER}")
-    path = os.pathsep.join(filter(None, (folder, os.environ.get("PYTHONPATH"))))
-    return Installation(THIS.command, {**os.environ, "PYTHONPATH": path})
-
-
-async def until_counting(consortium: Consortium, version: str | None) -> None:
+async def until_counting(consortium: Consortium, wanted: str | None) -> None:
     """Return once engines of this version count for both runtimes, or none does."""
 
     def holds(answer) -> bool:
         engines = [runtime["engine"] for runtime in answer["runtimes"]]
-        return len(engines) == 2 and all(version in (engine or "") if version else not engine for engine in engines)
+        return len(engines) == 2 and all(wanted in (engine or "") if wanted else not engine for engine in engines)
 
     await until_served(f"{consortium.urls[3]}/v1/info", holds)
 
 
-async def test_no_task_is_lost_nobody_is_fined_and_tasks_that_wait_say_why(newer: Installation, tmp_path: Path) -> None:
-    assert not any(NEWER in engine for engine in engine_ids().values()), "name a version that is not installed"
-    async with founded(THIS, tmp_path / "run", SCENARIO) as consortium:
+async def test_no_task_is_lost_nobody_is_fined_and_tasks_that_wait_say_why(tmp_path: Path) -> None:
+    assert NEWER != EARLIER_WASMTIME
+    earlier = with_earlier_wasmtime(tmp_path / "wasmtime")
+    async with founded(earlier, tmp_path / "run", SCENARIO) as consortium:
         last = consortium.urls[3]
 
         async def move(number: int) -> None:
             await consortium.stop(number)
-            await consortium.start({number: newer})
+            await consortium.start({number: THIS})
             await until_served(f"{consortium.urls[number]}/v1/servers/{number}", lambda answer: NEWER in str(answer))
 
-        await consortium.start(dict.fromkeys(NODES, THIS))
+        await consortium.start(dict.fromkeys(NODES, earlier))
         load = Load(consortium.nodes)
         await load.goes_on()
 

@@ -36,12 +36,6 @@ SCENARIO = {
     "enforce": True,  # so that runs last as long as the stated speed says
     "servers": [{"speed": 2_000_000, "x_m": 100 * number} for number in NODES],
 }
-FOUNDER = """
-from edgora.cli import main
-from edgora.deploy.setup import run_folder
-run_folder.NEWEST_VERSION = {version}
-main()
-"""
 USER = """
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -70,12 +64,13 @@ with Client(urls, Wallet.load(home / "ue.key"), journal=Journal(home / "ue.journ
 
 @pytest.fixture(scope="module")
 def earlier(tmp_path_factory: pytest.TempPathFactory) -> Installation:
-    return last_release.install(tmp_path_factory.mktemp("release"))
+    """0.9.0 was the last release that worked under those rules."""
+    return last_release.install(tmp_path_factory.mktemp("release"), "c4e9f3b2")
 
 
 @asynccontextmanager
 async def under_rules(version: int, earlier: Installation, folder: Path) -> AsyncIterator[Consortium]:
-    async with founded(last_release.python_of(earlier, FOUNDER.format(version=version)), folder, SCENARIO) as running:
+    async with founded(last_release.founder(earlier, version), folder, SCENARIO) as running:
         await running.start(dict.fromkeys(NODES, earlier))
         for url in running.urls:
             await until_served(f"{url}/v1/servers", lambda told: sum(each["live"] for each in told["items"]) == 4)

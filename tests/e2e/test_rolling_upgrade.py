@@ -1,4 +1,4 @@
-"""Servers of 0.9.0 come to this release, one after the other and back, and tasks go on (upgrades.md)."""
+"""Servers of 0.10.0 come to this release, one after the other and back, and tasks go on (upgrades.md)."""
 
 import asyncio
 import json
@@ -7,13 +7,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
 from e2e import last_release
-from e2e.node_by_node import NODES, THIS, Installation, Load, founded
+from e2e.node_by_node import NODES, THIS, Consortium, Installation, Load, founded, with_earlier_wasmtime
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.net.loopback import free_port
-from edgora.cli import app
 from edgora.kernels.images import photo
 from edgora.wire.versions import NEWEST_VERSION
 from support.platforms.embedded import Embedded
@@ -37,18 +35,20 @@ def earlier(tmp_path_factory: pytest.TempPathFactory) -> Installation:
     return last_release.install(tmp_path_factory.mktemp("release"))
 
 
-async def approve(plan) -> tuple[int, str]:
-    """`edgora consortium upgrade` for a node: its status, and what it says."""
-    done = await asyncio.to_thread(
-        CliRunner().invoke, app, ["consortium", "upgrade", "--home", str(plan.home), "--json"]
-    )
-    return done.exit_code, done.output
+async def approve(consortium: Consortium, by: Installation, version: int) -> None:
+    """Return once the newest rules of that installation, which have this version, hold on all nodes."""
+    for plan in consortium.plans:
+        await asyncio.to_thread(by.run, "consortium", "upgrade", f"--home={plan.home}")
+    for url in consortium.urls:
+        await until_served(f"{url}/v1/info", lambda answer: answer["rules"]["version"] == version)
 
 
 async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
     earlier: Installation, tmp_path: Path
 ) -> None:
-    async with founded(earlier, tmp_path / "run", SCENARIO) as consortium:
+    """A consortium of 0.10.0 may follow version 10 or 11 of the rules, so both releases work together under each."""
+    upgraded = with_earlier_wasmtime(tmp_path / "wasmtime")
+    async with founded(last_release.founder(earlier, 10), tmp_path / "run", SCENARIO) as consortium:
         await consortium.start(dict.fromkeys(NODES, earlier))
         load = Load(consortium.nodes)
         await load.goes_on()
@@ -59,11 +59,10 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
                 plan, link = consortium.plans[1], f"127.0.0.1:{free_port()}"
                 THIS.run("keys", "move", f"--home={plan.home}", f"--url={consortium.urls[1]}", f"--links={link}")
                 consortium.plans = [replace(p, link_bind=link) if p is plan else p for p in consortium.plans]
-            await consortium.start({number: THIS})
+            await consortium.start({number: upgraded})
             await load.goes_on(paid=number == 0)  # when nodes of both releases settle together
-            if number == 0:
-                status, said = await approve(consortium.plans[number])
-                assert (status, "install this release on every node first" in said) == (2, True), said
+            if number == 2:
+                await approve(consortium, earlier, 11)
 
         for number in (2, 3):  # undone, on homes that this release has used. Each block then needs one of the two
             await consortium.stop(number)
@@ -72,14 +71,10 @@ async def test_servers_are_upgraded_one_after_the_other_while_tasks_go_on(
             await load.goes_on(paid=number == 3)
         for number in (2, 3):
             await consortium.stop(number)
-            await consortium.start({number: THIS})
+            await consortium.start({number: upgraded})
             await load.goes_on()
 
-        for plan in consortium.plans:
-            status, said = await approve(plan)
-            assert status == 0, said
-        for url in consortium.urls:
-            await until_served(f"{url}/v1/info", lambda answer: answer["rules"]["version"] == NEWEST_VERSION)
+        await approve(consortium, upgraded, NEWEST_VERSION)
         await load.goes_on()
         await consortium.check(await load.end())
 
