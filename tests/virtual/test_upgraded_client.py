@@ -68,7 +68,7 @@ def test_a_default_call_is_refused_until_the_old_limits_take_the_work_up(user: U
     user.under_the_last_release(work)
     paid = user.tasks
     for _ in range(2):
-        with pytest.raises(Refused, match=r"Edgora 0\.9\.0 or earlier has left task 0x\w+ of \w+"):
+        with pytest.raises(Refused, match=r"Edgora before 0\.10\.0 has left task 0x\w+ of \w+"):
             user(work)
     assert {result.task for result in user(work, **OLD_DEFAULTS)} == user.tasks == paid
     assert paid.isdisjoint(result.task for result in user(work))

@@ -18,14 +18,14 @@ def refuse_second_payment(session: Session, name: str, key: str, *, may_share: b
     if not found or any(key in str(record.get("shares", "")) for _, record in found):  # it has its place in that task
         return
     task, record = found[-1]
-    release = record.get("edgora_release", "0.9.0 or earlier")
+    release = record.get("edgora_release", "before 0.10.0")
     detail = (
         f"Edgora {release} has left task {hex0x(task)} of {work_name(record) or 'several calls'} unfinished. "
         "This call cannot take it up, and might pay for the same work again"
     )
     fix = (
-        'finish it with that release; unless it is a function, the same limits do too (verify=False, servers="any" were '
-        f"the defaults of 0.9.0). To pay again, give it up with `edgora tasks cancel {hex0x(task)}` or Client.cancel"
+        "finish it with that release; unless it is a function, the same limits do too. "
+        f"To pay again, give it up with `edgora tasks cancel {hex0x(task)}` or Client.cancel"
     )
     raise Refused(detail, field="journal", fix=fix)
 

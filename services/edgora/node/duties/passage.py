@@ -1,7 +1,7 @@
 """Brings a stored ledger to the oldest rules under which this release works (ledger.md 13).
 
-It is an ordinary upgrade: a quorum approves the version, which holds some blocks later. So no state is rewritten, and
-nodes of 0.9.0 can take part. Later versions stay the operators' decision.
+It is an ordinary upgrade: a quorum approves the version, which holds some blocks later. So no state is rewritten.
+Later versions stay the operators' decision.
 """
 
 import logging
