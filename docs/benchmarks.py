@@ -20,8 +20,8 @@ from matplotlib.figure import Figure
 from ranges import widened
 
 from edgora import __version__
-from edgora.lab.benchmarks.machine import Machine
 from edgora.lab.benchmarks.work.distance import DistanceRow
+from edgora.lab.machine import Machine
 
 DOCS = Path(__file__).parent
 PAGE, KEPT = DOCS / "benchmarks.md", DOCS.parent / "run/benchmarks"

@@ -20,9 +20,9 @@ from matplotlib.figure import Figure
 from rich.console import Console
 
 from edgora import AsyncClient, Placement
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.environments import await_environments, science_offered
-from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.benchmarks.work.commutes import COMMUTE, LINKS, Leg, SlowDevice, commuter, leg_at
 
 WIDTH, HEIGHT, FRAME_S = 240, 180, 0.3

@@ -18,11 +18,11 @@ from e2e.stack import run
 from edgora.adapters.chain.anvil_chain import start_anvil
 from edgora.adapters.child_group import default_group
 from edgora.adapters.net.loopback import free_port
+from edgora.deploy.launch.nodes import NodeProcesses
 from edgora.deploy.launch.processes import Services, launch_configs
 from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.deploy.reports.ledger_events import of_kind, read_events
 from edgora.deploy.setup.run_folder import read_setup
-from edgora.lab.benchmarks.nodes import NodeProcesses
 from edgora.lab.chaos.checks import check_ledgers, until_caught_up
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import Fleet, Refunds, draw_arrivals, with_duration

@@ -14,8 +14,8 @@ import pytest_asyncio
 from rich.console import Console
 
 from edgora import AsyncClient, Journal
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import node_processes
 from support.platforms import web
 from support.platforms.embedded import wallet
 from support.platforms.waiting import catch_up

@@ -24,9 +24,9 @@ from edgora.adapters.net.loopback import free_port
 from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.founding import read_member
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS
 from edgora.lab.experiments.node_costs import read_costs
 from support.platforms import web

@@ -18,9 +18,9 @@ from edgora.cli import app
 from edgora.client import AsyncClient
 from edgora.client.kernels import order_for_kernel
 from edgora.client.tasks.transactions import post_task_action
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.launch.supervise import lie_file
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import node_processes
 from edgora.node.lies import LieFile
 from edgora.ports.faults import Lie
 from edgora.wire.ledger.blocks import Kind

@@ -17,8 +17,8 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.cli import app
 from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.wire.errors import EdgoraError
 from support.platforms.waiting import until_served
 

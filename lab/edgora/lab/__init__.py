@@ -11,4 +11,7 @@ experiments   sweeps over runs of a platform, and the papers' figures measured o
 benchmarks    `edgora bench`
 chaos         `edgora chaos`: faults in a platform of real processes
 cheats        the search for ways of cheating that pay
+
+machine       the machine that ran a measurement, and its speed
+wallets       wallets for many users
 """

@@ -11,11 +11,11 @@ from rich.console import Console
 
 from edgora.adapters.chain.anvil_chain import find_anvil, install_anvil
 from edgora.client import Wallet
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.launch.play_gateway import play_gateway
 from edgora.deploy.launch.supervise import lie_file
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.runtimes import install_offered
-from edgora.lab.benchmarks.nodes import node_processes
 from edgora.node.lies import LieFile
 from edgora.outbound.clients import async_http_client
 from edgora.ports.faults import Lie

@@ -27,9 +27,10 @@ from edgora.compute.runtimes.classic.engine import assemble
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.deploy.launch.embedded import Cluster
+from edgora.deploy.launch.readiness import wait_live
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.chain import fund
-from edgora.lab.demo import DEMO_SETTINGS, wait_live
+from edgora.lab.demo import DEMO_SETTINGS
 from edgora.ports.faults import Act, FaultOrder, State
 from edgora.ports.runner import Runner
 from edgora.wire.encoding.hashing import keccak

@@ -76,10 +76,10 @@ def bench_models(
     ] = None,
 ) -> CommandResult:
     """Measure MiniLM, ResNet-50, chat and speech from a client, each beside its library alone."""
-    from edgora.lab.benchmarks.machine import Machine
     from edgora.lab.benchmarks.work.generation import bench_generation
     from edgora.lab.benchmarks.work.models import LINKS
     from edgora.lab.benchmarks.work.models import bench_models as measure
+    from edgora.lab.machine import Machine
 
     machine, generating, tables = Machine.measure(), [], []
     if only is None and find_spec("torch") is None:

@@ -24,11 +24,9 @@ growth_limits     how allocation time and gas scale
 
 Shared by the benchmarks:
 
-nodes             a platform's nodes as processes that can be killed and restarted
 etcd              an etcd cluster as a baseline, and writes to it
 transactions      signed no-op transactions as writes to the ledger
 load_generator    sends prebuilt HTTP requests and times the replies
 rates             the peak throughput and the latency of one kind of writes
 profile           CPU time by cause
-machine           the machine that ran the benchmark, and its speed
 """

@@ -19,8 +19,8 @@ import msgspec
 
 from edgora.adapters.child_group import ServiceProcess, default_group
 from edgora.adapters.net.loopback import free_port
+from edgora.deploy.launch.nodes import process_cpu_ms
 from edgora.lab.benchmarks.load_generator import ExpectedReply, encode_post
-from edgora.lab.benchmarks.nodes import process_cpu_ms
 from edgora.lab.benchmarks.rates import WriteLoad
 from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Refused, Unavailable

@@ -27,7 +27,7 @@ from edgora.lab.benchmarks.growth_cpu_costs import (
 )
 from edgora.lab.benchmarks.growth_limits import ScalingCurve, allocation_scaling, fit_exponent, gas_scaling
 from edgora.lab.benchmarks.growth_live import LoadMetrics, live_consortium
-from edgora.lab.benchmarks.machine import Machine
+from edgora.lab.machine import Machine
 from edgora.lab.protocol_sim.performance.processors import CpuCosts
 from edgora.lab.protocol_sim.performance.simulator import PerformanceSettings, PerformanceSimulation
 from edgora.wire.chain.settlement import MAX_VALIDATORS

@@ -30,7 +30,7 @@ from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import Scenario, load
 from edgora.lab.benchmarks.load import sample_picture, spread_clients
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.wallets import new_wallets
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.ports.clock import Clock
 from edgora.wire.errors import EdgoraError, Unavailable

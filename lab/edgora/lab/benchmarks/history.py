@@ -23,7 +23,7 @@ from rich.console import Console
 from edgora.adapters.disk.archive_db import ArchiveDb
 from edgora.adapters.disk.sqlite_store import SqliteStore
 from edgora.crypto.sign import SigningKey
-from edgora.lab.benchmarks.machine import Machine
+from edgora.lab.machine import Machine
 from edgora.lab.protocol_sim.market.actors import Consortium, DevChain, Seller
 from edgora.ledger.config import genesis_header, params_of
 from edgora.ledger.effects import SnapshotImage

@@ -9,13 +9,13 @@ from contextlib import AsyncExitStack
 import msgspec
 from rich.console import Console
 
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.etcd import EtcdPuts, etcd_cluster
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.benchmarks.profile import find_py_spy, profile_processes
 from edgora.lab.benchmarks.rates import WriteLoad, WriteRates, measure_rates, run_closed_loop
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS, FundedSenders, NoopTransactions
+from edgora.lab.machine import Machine
 from edgora.wire.errors import Refused
 
 _WRITE_OCTETS = 150

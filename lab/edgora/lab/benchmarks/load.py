@@ -23,13 +23,13 @@ from edgora.client import AsyncClient
 from edgora.client.account.orders import Order
 from edgora.client.kernels import order_for_kernel
 from edgora.client.keys.wallet import Wallet
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.machine import Machine, measure_check_us
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.profile import find_py_spy, profile_processes
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.machine import Machine, measure_check_us
+from edgora.lab.wallets import new_wallets
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.events import BatchFrozen, TaskSettled
 

@@ -14,7 +14,7 @@ from rich.console import Console
 
 from edgora.deploy.reports.run import percentile
 from edgora.lab.benchmarks.load_generator import ExpectedReply, generate_load
-from edgora.lab.benchmarks.machine import Machine
+from edgora.lab.machine import Machine
 
 _WARM_UP_WRITES = 4_000
 """The number of writes before the measurement begins."""

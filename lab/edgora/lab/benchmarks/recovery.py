@@ -13,13 +13,13 @@ from itertools import pairwise
 import msgspec
 from rich.console import Console
 
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.etcd import EtcdCluster, EtcdPuts, etcd_cluster
 from edgora.lab.benchmarks.load_generator import generate_load
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
 from edgora.lab.benchmarks.rates import WriteLoad
 from edgora.lab.benchmarks.transactions import NO_RATE_LIMITS, FundedSenders, NoopTransactions
+from edgora.lab.machine import Machine
 from edgora.wire.errors import Refused
 
 _SMALL_OCTETS = 150

@@ -16,9 +16,9 @@ from rich.console import Console
 
 from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes, process_cpu_ms
 from edgora.deploy.scenario import load
 from edgora.lab.benchmarks.history import LedgerWriter
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes, process_cpu_ms
 from edgora.node.host.settings import AdvertSettings
 from edgora.outbound.clients import async_http_client
 

@@ -24,11 +24,11 @@ from edgora.client.kernels import demo_input, order_for_input
 from edgora.compute.limits import Limits
 from edgora.compute.sandbox import Sandbox
 from edgora.deploy.launch.embedded import Cluster
+from edgora.deploy.launch.nodes import node_processes
+from edgora.deploy.launch.readiness import wait_live
 from edgora.deploy.reports.run import Latency, latencies, percentile, read_events
 from edgora.deploy.scenario import Scenario, load
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.demo import wait_live
+from edgora.lab.machine import Machine
 from edgora.outbound.clients import async_http_client
 from edgora.ports.store import BlockReader
 from edgora.ue.fleet import run_fleet

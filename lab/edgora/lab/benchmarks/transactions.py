@@ -6,16 +6,14 @@ transactions.
 """
 
 import asyncio
-import os
 from collections.abc import Mapping, Sequence
 
 from edgora.client import AsyncClient
-from edgora.client.keys.wallet import Wallet
-from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
+from edgora.deploy.launch.nodes import NodeProcesses
 from edgora.lab.benchmarks.load_generator import ExpectedReply, encode_post
-from edgora.lab.benchmarks.nodes import NodeProcesses
 from edgora.lab.benchmarks.rates import WriteLoad
+from edgora.lab.wallets import new_wallets
 from edgora.wire.encoding.codec import encode
 from edgora.wire.ledger.blocks import Kind, SignedTx, Tx
 
@@ -25,12 +23,6 @@ NO_RATE_LIMITS = {
 """Node settings that lift the rate limits per address."""
 _CONNECTIONS_PER_SENDER = 4
 """The number of single-lane connections that share a sender. One deposit per connection would slow the start."""
-
-
-def new_wallets(count: int) -> list[Wallet]:
-    """Return `count` wallets with random signing keys and one shared sealing key."""
-    sealing = SealingKey.generate()
-    return [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(count)]
 
 
 class FundedSenders:

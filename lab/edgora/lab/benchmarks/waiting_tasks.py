@@ -8,7 +8,7 @@ from statistics import median
 import msgspec
 
 from edgora.crypto.sign import SigningKey
-from edgora.lab.benchmarks.machine import Machine
+from edgora.lab.machine import Machine
 from edgora.lab.protocol_sim.market.actors import Consortium, DevChain, Seller, make_ordered_tx
 from edgora.wire.encoding.codec import to_u96
 from edgora.wire.encoding.hashing import keccak

@@ -15,10 +15,10 @@ from edgora.adapters.chain.rpc_chain import RpcChain
 from edgora.adapters.disk.sqlite_store import SqliteReader
 from edgora.client import AsyncClient, Wallet
 from edgora.client.kernels import order_for_kernel
+from edgora.deploy.launch.nodes import NodeProcesses
 from edgora.deploy.reports.ledger_events import TimedEvent, of_kind, read_events
 from edgora.deploy.reports.money import Money, reconcile_money
 from edgora.foundation.decoding import prepared
-from edgora.lab.benchmarks.nodes import NodeProcesses
 from edgora.outbound.clients import async_http_client
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.wire import rest

@@ -21,9 +21,9 @@ from itertools import permutations
 from pathlib import Path
 
 from edgora.deploy.launch.link_relays import LinkRelays
+from edgora.deploy.launch.nodes import NodeProcesses
 from edgora.deploy.launch.supervise import describe_exit, lie_file
 from edgora.deploy.scenario import PlannedFault
-from edgora.lab.benchmarks.nodes import NodeProcesses
 from edgora.node.lies import LieFile, set_clock_offset
 from edgora.ports.faults import Lie
 

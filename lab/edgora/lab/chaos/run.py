@@ -14,15 +14,15 @@ from rich.console import Console
 
 from edgora.client import Wallet
 from edgora.deploy.launch.link_relays import LinkRelays
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import Chaos, PlannedFault, Scenario
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.foundation.stopping import cancel_and_wait
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.chaos.checks import CheckResult, check_ledgers, check_new_task, until_caught_up, until_tasks_ended
 from edgora.lab.chaos.fault_injection import FaultInjector
 from edgora.lab.chaos.programs import ProgramLoad, ProgramTally, find_plaintext
 from edgora.lab.chaos.schedule import describe_fault, replay_toml, with_explicit_faults
+from edgora.lab.machine import Machine
 from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import draw_arrivals, with_duration
 from edgora.ue.records import TaskRecord

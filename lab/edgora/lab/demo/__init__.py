@@ -18,7 +18,6 @@ from edgora.lab.demo.run import (
     run_scenario,
     run_serving,
     serve,
-    wait_live,
 )
 
 __all__ = [
@@ -30,5 +29,4 @@ __all__ = [
     "run_scenario",
     "run_serving",
     "serve",
-    "wait_live",
 ]

@@ -24,6 +24,7 @@ from edgora.deploy.launch.allocator_port import describe_allocator
 from edgora.deploy.launch.embedded import Cluster
 from edgora.deploy.launch.phones import choose_address, interface_addresses, print_invitation
 from edgora.deploy.launch.play_gateway import describe_gateway, play_gateway
+from edgora.deploy.launch.readiness import LIVE_S, wait_live
 from edgora.deploy.load import Load
 from edgora.deploy.reports.ledger_events import TimedEvent, read_events
 from edgora.deploy.reports.outcome import outcome_of, papers_figures
@@ -43,7 +44,6 @@ from edgora.ue.fleet import run_fleet
 from edgora.ue.plan import MAX_MINUTES
 from edgora.ue.records import FleetRun, TaskRecord
 from edgora.ue.story import story_of
-from edgora.wire.errors import Unavailable
 
 DEMO_SETTINGS = (
     "name=demo",
@@ -71,8 +71,6 @@ _PACED_SETTINGS = (
 """The plain demo sends each task once the last one is answered, because all nodes and phones share one event loop.
 
 A user's settings start from the scenario's own load."""
-_LIVE_S = 120.0
-"""How long to wait for all servers to go live."""
 SERVED_PER_MINUTE = 30.0
 """The default task rate of `edgora demo --serve`: enough to watch, and light enough for a laptop."""
 
@@ -84,21 +82,6 @@ class Watcher(Protocol):
 
     def begin(self) -> None: ...
     async def during(self, load: Awaitable[FleetRun], urls: Mapping[int, str], faults: Faults | None) -> FleetRun: ...
-
-
-async def wait_live(urls: Sequence[str]) -> None:
-    """Wait until every server is registered, has an advert and has published its keys. Raises Unavailable."""
-    async with AsyncClient(urls) as client:
-        deadline = time.monotonic() + _LIVE_S
-        while time.monotonic() < deadline:
-            try:
-                servers = await client.servers()
-                if len(servers) == len(urls) and all(s.live and s.keys is not None for s in servers):
-                    return
-            except Unavailable:
-                pass
-            await asyncio.sleep(0.2)  # each answer has proofs, and takes time from nodes that are starting
-    raise Unavailable(f"not every server went live within {_LIVE_S:.0f} s", fix="look at GET /v1/status of each node")
 
 
 async def _announce_when_live(cluster: Cluster, progress: Console, *, with_urls: bool = True) -> None:
@@ -183,7 +166,7 @@ async def run_scenario(
         )
         caller = wallets.pop() if with_call else None
         if scenario.workloads:  # else the tasks of the first second would wait for it
-            await asyncio.wait_for(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), _LIVE_S)
+            await asyncio.wait_for(asyncio.gather(*(node.api.see_chain() for node in cluster.nodes)), LIVE_S)
         display = TaskProgress(progress, len(tasks.arrivals), verbose=verbose)
 
         async def until_idle() -> None:

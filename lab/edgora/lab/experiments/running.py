@@ -21,7 +21,6 @@ from edgora.deploy.reports.outcome import outcome_of
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
 from edgora.foundation.systems import IS_WINDOWS, on_stop_signal
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.experiments.asking import ask
 from edgora.lab.experiments.fault_schedule import check_schedule
 from edgora.lab.experiments.generator import busy_for, generator_figures
@@ -29,6 +28,7 @@ from edgora.lab.experiments.running_ledger import RunningLedger
 from edgora.lab.experiments.running_scenario import on_platform
 from edgora.lab.experiments.sweep import ScenarioWork
 from edgora.lab.experiments.watch import Watch
+from edgora.lab.wallets import new_wallets
 from edgora.ports.faults import State
 from edgora.ue.fleet import run_fleet
 from edgora.ue.records import TaskRecord

@@ -22,15 +22,15 @@ from rich.console import Console
 from edgora.client import Client, Journal
 from edgora.client.functions.calls import Function
 from edgora.compute.sandbox import Sandbox
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.scenario import load
 from edgora.foundation.systems import usable_cores
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.channels import ChannelRow, channel_rows
 from edgora.lab.benchmarks.work.link import LinkRow
 from edgora.lab.benchmarks.work.loops import SCRIPT, run_in_sandbox
 from edgora.lab.benchmarks.work.packages import PackageRow
+from edgora.lab.machine import Machine
+from edgora.lab.wallets import new_wallets
 from edgora.wire.errors import Broken
 
 _SCRIPT = f"def trivial(n):\n    return n + 1\n\n{SCRIPT}"

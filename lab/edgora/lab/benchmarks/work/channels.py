@@ -14,10 +14,10 @@ import msgspec
 from rich.console import Console
 
 from edgora.client import AsyncClient, Client
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, Apart
+from edgora.lab.wallets import new_wallets
 from edgora.wire.errors import Broken
 
 _DEPOSIT_WEI = 10**18

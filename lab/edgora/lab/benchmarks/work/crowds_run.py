@@ -1,10 +1,11 @@
 """One run of `edgora bench calls --part crowds`: a script that starts `edgora up`, uses it, and prints its figures as JSON.
 
-The Python of another release runs this file too, so it imports only what release 0.9.0 has.
+The Python of another release runs this file too, so it imports only names that every release from 0.10.0 on has.
 """
 
 import asyncio
 import json
+import os
 import runpy
 import subprocess
 import sys
@@ -22,10 +23,11 @@ import msgspec
 import psutil
 from rich.console import Console
 
-from edgora.client import AsyncClient, Journal
+from edgora.client import AsyncClient, Journal, Wallet
+from edgora.crypto.keys import SealingKey
+from edgora.crypto.sign import SigningKey
 from edgora.deploy.scenario import Scenario, load
-from edgora.lab.benchmarks.nodes import node_processes, process_cpu_ms
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.benchmarks.nodes import node_processes
 from edgora.wire.errors import Broken
 
 DELAY_MS = 50
@@ -98,8 +100,9 @@ def _cpu_ms() -> dict[str, float]:
     for process in psutil.Process().children(recursive=True):
         with suppress(psutil.Error):
             words = " ".join(process.cmdline())
+            seconds = sum(process.cpu_times()[:4])  # user and system, its own and its exited children's
             kinds = {"node.consensus_app": "consensus", "node.app": "api", "edgora.compute": "sandbox"}
-            spent[next((kinds[key] for key in kinds if key in words), "others")] += process_cpu_ms(process.pid)
+            spent[next((kinds[key] for key in kinds if key in words), "others")] += 1000 * seconds
     return spent
 
 
@@ -143,7 +146,7 @@ async def _measured(work: Awaitable[tuple[float, int]]) -> dict[str, Any]:
 
 async def _one_user(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
     trivial, rows = trivial_in(folder), {}
-    async with _client(sizes, urls, new_wallets(1)[0], journal=Journal(folder / "journal")) as edge:
+    async with _client(sizes, urls, Wallet.generate(), journal=Journal(folder / "journal")) as edge:
         await edge.fund(_DEPOSIT_WEI)
         call = partial(edge.call, trivial)
         await _one_by_one(call, sizes.lone_calls // 5)
@@ -159,11 +162,13 @@ async def _one_user(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[st
 
 @asynccontextmanager
 async def _crowd(urls: list[str], folder: Path, sizes: CrowdSizes) -> AsyncIterator[Sequence[_Call]]:
-    """Each user has its own key, and is near one of the servers."""
+    """Each user has its own key, and is near one of the servers. They share the RSA key, which is slow to make."""
+    sealing = SealingKey.generate()
+    wallets = [Wallet(SigningKey(os.urandom(32)), sealing) for _ in range(sizes.clients)]
     async with AsyncExitStack() as users:
         edges = [
             await users.enter_async_context(_client(sizes, [*urls[n % len(urls) :], *urls[: n % len(urls)]], wallet))
-            for n, wallet in enumerate(new_wallets(sizes.clients))
+            for n, wallet in enumerate(wallets)
         ]
         await asyncio.gather(*(edge.fund(_DEPOSIT_WEI // 100) for edge in edges))
         trivial = trivial_in(folder)
@@ -180,7 +185,7 @@ async def _many_users(urls: list[str], folder: Path, sizes: CrowdSizes) -> dict[
 async def _in_turns(urls: list[str], folder: Path, sizes: CrowdSizes) -> None:
     """For `paired`: answer each line of the input, which names a load, with its figure."""
     journal = Journal(folder / "journal")
-    async with _client(sizes, urls, new_wallets(1)[0], journal=journal) as edge, _crowd(urls, folder, sizes) as callers:
+    async with _client(sizes, urls, Wallet.generate(), journal=journal) as edge, _crowd(urls, folder, sizes) as callers:
         await edge.fund(_DEPOSIT_WEI)
         call = partial(edge.call, trivial_in(folder))
         while load := (await asyncio.to_thread(sys.stdin.readline)).strip():
@@ -194,7 +199,7 @@ async def _far_apart(folder: Path, sizes: CrowdSizes) -> dict[str, Any]:
     scenario = Apart(**msgspec.structs.asdict(load(None, [])))
     async with (
         node_processes(scenario, Console(stderr=True), allocators=sizes.has_allocators) as nodes,
-        _client(sizes, list(nodes.urls.values()), new_wallets(1)[0]) as edge,
+        _client(sizes, list(nodes.urls.values()), Wallet.generate()) as edge,
     ):
         await edge.fund(_DEPOSIT_WEI)
         call = partial(edge.call, trivial_in(folder))

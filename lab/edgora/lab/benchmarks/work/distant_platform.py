@@ -15,10 +15,10 @@ from rich.console import Console
 from edgora.adapters.links.relay import Direction, LinkRelay
 from edgora.adapters.net.loopback import free_port
 from edgora.deploy.launch.link_relays import LinkRelays
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.launch.supervise import LaunchConfig
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.run_folder import Endpoint, ensure_setup
-from edgora.lab.benchmarks.nodes import node_processes
 
 ROUND_TRIPS_S = 0.005, 0.105, 0.130, 0.155
 """From the user to the near server, and to those that follow it by number."""

@@ -22,8 +22,8 @@ import psutil
 from edgora.client import Client, Journal, Wallet
 from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
+from edgora.deploy.launch.nodes import NodeProcesses, process_cpu_ms
 from edgora.foundation.fsync import sync
-from edgora.lab.benchmarks.nodes import NodeProcesses, process_cpu_ms
 from edgora.lab.benchmarks.work.c_programs import Compiled
 from edgora.wire.errors import Broken
 

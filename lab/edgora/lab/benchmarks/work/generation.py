@@ -23,10 +23,10 @@ from edgora.client import Client
 from edgora.client.generation.recordings import Recording
 from edgora.compute.runtimes.own_models.folder import FILES, ModelFolder
 from edgora.compute.runtimes.own_models.generating.speech import as_wav
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.own_models import install_model
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.wallets import new_wallets
 from edgora.wire import rest
 from edgora.wire.errors import Broken, Unavailable
 

@@ -17,9 +17,9 @@ import msgspec
 from rich.console import Console
 
 from edgora.client import Client, Journal, Wallet
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.wallets import new_wallets
 
 
 class JournalCosts(msgspec.Struct):

@@ -1,7 +1,7 @@
 """`edgora bench calls --part data`: what large values and a search cost a client, beside another release and joblib.
 
-Each measurement is a new process that runs this file. The Python of release 0.9.0 runs it too, so it imports only what
-that release has.
+Each measurement is a new process that runs this file. The Python of another release runs it too, so it imports only
+names that every release from 0.10.0 on has.
 """
 
 import json
@@ -21,8 +21,7 @@ import numpy as np
 import psutil
 from rich.console import Console
 
-from edgora.client import Client, Journal
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.client import Client, Journal, Wallet
 from edgora.lab.benchmarks.work.crowds_run import _platform
 from edgora.wire.errors import Broken
 
@@ -137,7 +136,7 @@ def _measure(sizes: DataSizes, trees: int, scores: list[float]) -> list[float]:
     with (
         tempfile.TemporaryDirectory(prefix="edgora-bench-") as folder,
         _platform(Path(folder)) as urls,
-        Client(urls, new_wallets(1)[0], journal=Journal(Path(folder, "journal"))) as edge,
+        Client(urls, Wallet.generate(), journal=Journal(Path(folder, "journal"))) as edge,
     ):
         script = _script(Path(folder))
         edge.fund(10**18)

@@ -16,11 +16,11 @@ import msgspec
 from rich.console import Console
 
 from edgora.client import AsyncClient
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.scenario import Scenario, load
 from edgora.foundation.decoding import prepared
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.crowds_run import DELAY_MS, Apart, trivial_in
+from edgora.lab.wallets import new_wallets
 from edgora.outbound.clients import async_http_client
 from edgora.wire import rest
 from edgora.wire.errors import Broken

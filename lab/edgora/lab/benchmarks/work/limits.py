@@ -1,6 +1,7 @@
 """`edgora bench calls --part limits`: what native work is billed at its first use, and how users take turns.
 
-Each run starts `edgora up`, and each row has new users. The Python of another release runs this file too, as a script.
+Each run starts `edgora up`, and each row has new users. The Python of another release runs this file too, as a script,
+so it imports only names that every release from 0.10.0 on has.
 """
 
 import asyncio
@@ -19,8 +20,7 @@ from typing import Any
 
 import msgspec
 
-from edgora import AsyncClient
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora import AsyncClient, Wallet
 from edgora.lab.benchmarks.work.crowds_run import _platform, trivial_in
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.environments import FUEL_PER_MS
@@ -62,7 +62,7 @@ def _figures_of(python: str) -> dict[str, float]:
 
 @asynccontextmanager
 async def _new_user(urls: list[str], **limits: Any) -> AsyncIterator[AsyncClient]:
-    async with AsyncClient(urls, new_wallets(1)[0]) as edge:
+    async with AsyncClient(urls, Wallet.generate()) as edge:
         yield edge.limited(**limits)
 
 

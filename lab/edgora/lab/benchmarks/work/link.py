@@ -18,10 +18,10 @@ import msgspec
 from rich.console import Console
 
 from edgora.client import AsyncClient
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.shaped_link import ShapedLink
+from edgora.lab.wallets import new_wallets
 from edgora.wire.errors import Broken
 
 _SCRIPT = """

@@ -25,15 +25,15 @@ from edgora.client.models.cards import Purpose
 from edgora.client.models.ready import Ready
 from edgora.client.models.results import Where
 from edgora.compute.runtimes.own_models.folder import ModelFolder
+from edgora.deploy.launch.nodes import NodeProcesses, node_processes
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.own_models import install_model
 from edgora.deploy.setup.runtimes import install_with_progress
 from edgora.foundation.systems import usable_cores
 from edgora.kernels.images import photo
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import NodeProcesses, node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.generation import GenerationRow
+from edgora.lab.machine import Machine
+from edgora.lab.wallets import new_wallets
 from edgora.outbound.clients import http_client
 from edgora.wire import rest
 from edgora.wire.errors import Broken, Unavailable

@@ -16,8 +16,8 @@ import msgspec
 from rich.console import Console
 
 from edgora.client import AsyncClient
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
-from edgora.lab.benchmarks.nodes import node_processes
 from edgora.lab.benchmarks.work.commutes import COMMUTE, Leg, SlowDevice, commuter, drawn_commute, leg_at, picture
 from edgora.wire.errors import Broken
 

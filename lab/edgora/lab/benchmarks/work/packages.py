@@ -23,10 +23,10 @@ from rich.console import Console
 from threadpoolctl import threadpool_limits
 
 from edgora.client import Client, Journal
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.scenario import load
 from edgora.deploy.setup.environments import science_offered
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
+from edgora.lab.wallets import new_wallets
 from edgora.wire.errors import Broken
 
 _SCRIPT = """

@@ -24,15 +24,15 @@ from edgora.client.network.steps import Tell
 from edgora.client.programs.program import Program
 from edgora.compute.limits import MAX_WALL_MS, Limits
 from edgora.compute.sandbox import Sandbox
+from edgora.deploy.launch.nodes import node_processes
 from edgora.deploy.reports.run import percentile
 from edgora.deploy.scenario import load
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.lab.benchmarks.load import sample_picture
-from edgora.lab.benchmarks.machine import Machine
-from edgora.lab.benchmarks.nodes import node_processes
-from edgora.lab.benchmarks.transactions import new_wallets
 from edgora.lab.benchmarks.work.c_programs import Compiled, compile_c
 from edgora.lab.benchmarks.work.file_rate import FileRate, FileUser, measure_file, write_random_file
+from edgora.lab.machine import Machine
+from edgora.lab.wallets import new_wallets
 from edgora.wire import rest
 from edgora.wire.errors import Broken
 from edgora.wire.tasks.inputs import ProgramOutput

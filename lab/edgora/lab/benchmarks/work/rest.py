@@ -27,8 +27,8 @@ import psutil
 from PIL import Image
 from rich.console import Console
 
+from edgora.deploy.launch.nodes import process_cpu_ms
 from edgora.kernels.images import photo
-from edgora.lab.benchmarks.nodes import process_cpu_ms
 from edgora.lab.benchmarks.work.crowds_run import started_up
 from edgora.outbound.clients import async_http_client
 from edgora.wire.errors import Broken
