@@ -6,8 +6,9 @@ from typing import Annotated
 
 import typer
 
+from edgora.cli.measure.tables import DETAILS, plain_table
 from edgora.cli.options import Workers
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.output import CommandResult, cli_command, progress
 
 _STUDIES = ("rush", "commute", "headsets", "papers")
 
@@ -45,15 +46,19 @@ def bench_agreement(
         )
     rows = [
         (
-            row.scenario,
-            row.policy,
-            f"{row.virtual.utility:,.0f} / {row.real.utility:,.0f}",
-            f"{row.virtual.latency_p50_ms:,.0f} / {row.real.latency_p50_ms:,.0f}",
-            f"{100 * row.virtual.missed_share:.1f} / {100 * row.real.missed_share:.1f}",
-            row.undecided,
+            f"{row.scenario}, {row.policy}" if len(names) > 1 else row.scenario,
+            *(time, 100 * means.missed_share, means.utility, means.latency_p50_ms),
         )
         for row in found.rows
+        for time, means in (("virtual", row.virtual), ("real", row.real))
     ]
-    columns = "scenario | policy | utility, gwei | median latency, ms | missed, % | undecided"
+    undecided = [(row.scenario, row.policy, row.undecided) for row in found.rows]
     verdict = found.problems or ["All agree within the limits, and rank the policies alike."]
-    return CommandResult(found, build_table("virtual / live", columns, rows), *verdict, success=not found.problems)
+    return CommandResult(
+        found,
+        plain_table("scenario | time | missed deadlines, % | utility, gwei | median ms", rows),
+        DETAILS,
+        plain_table("scenario | policy | undecided live rounds", undecided),
+        *verdict,
+        success=not found.problems,
+    )

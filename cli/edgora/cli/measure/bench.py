@@ -16,10 +16,11 @@ from edgora.cli.measure.agreement import bench_agreement
 from edgora.cli.measure.bench_calls import bench_calls
 from edgora.cli.measure.bench_distance import bench_distance
 from edgora.cli.measure.bench_history import bench_history, bench_journal, bench_retention
-from edgora.cli.measure.bench_work import bench_models, bench_programs
+from edgora.cli.measure.bench_work import bench_models, bench_programs, bench_solvers
 from edgora.cli.measure.gas import gas
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
-from edgora.cli.research.papers import bench_allocator, bench_env, bench_solvers, reproduce
+from edgora.cli.measure.tables import DETAILS, plain_table, table, turned_table
+from edgora.cli.output import CommandResult, cli_command, progress
+from edgora.cli.research.papers import bench_allocator, bench_env, reproduce
 
 if TYPE_CHECKING:
     from edgora.lab.benchmarks.load import LoadOptions
@@ -78,51 +79,25 @@ def bench_spine(
     from edgora.lab.benchmarks.spine import bench_spine as measure
 
     result = measure(tasks, mode or ["embedded", "processes"], progress)
+    head = "stage | tasks | p50 ms | p99 ms | from .. to"
     stages = [
-        build_table(
-            f"{run.mode}: {run.tasks_per_s:.2f} tasks/s",
-            "stage | tasks | p50 ms | p99 ms | from .. to",
-            [(stage.stage, stage.tasks, stage.p50, stage.p99, stage.what) for stage in run.latency_ms],
-        )
+        plain_table(head, map(astuple, run.latency_ms), title=f"{run.mode}: {run.tasks_per_s:.2f} tasks/s")
         for run in result.modes
     ]
-    direct = [(call.kernel, call.direct_ms, call.platform_ms, call.ratio) for call in result.direct]
-    columns = "kernel | direct ms | through the platform ms | times"
-    return CommandResult(result, *stages, build_table("the same kernels called directly", columns, direct))
+    return CommandResult(result, *stages, table(result.direct, title="the same kernels called directly"))
 
 
 def _bench_load(clients: int, seconds: float, options: "LoadOptions") -> CommandResult:
     from edgora.lab.benchmarks.load import bench_load
 
     result = bench_load(clients, seconds, progress, options)
-    nodes_cpu_ms = sum(ms for part, ms in result.cpu_ms.items() if part != "client")
-    rows = [  # what, measured, goal
-        ("delivered a second", f"{result.delivered_per_s:.2f}", ""),
-        ("settled a second", f"{result.settled_per_s:.2f}", "60 with 64 clients"),
-        ("failed", f"{result.failed} of {result.delivered + result.failed}", "0"),
-        ("picture to opened result, median", f"{result.p50_ms:,.0f} ms", "75 ms with 1 client"),
-        ("the same, 99th percentile", f"{result.p99_ms:,.0f} ms", "300 ms with 1 client"),
-        ("processor time a task, all nodes", f"{nodes_cpu_ms:,.1f} ms", "15 ms"),
-        ("the same in checks of a signature", f"{result.checks:,.0f}", ""),
-        *((f"of it {part}", f"{ms:,.1f} ms", "") for part, ms in result.cpu_ms.items() if part != "client"),
-        ("processor time a task, client", f"{result.cpu_ms['client']:,.1f} ms", "4 ms"),
-    ]
+    details = [turned_table([result], "what | measured", "delivered failed settled_per_s p50_ms p99_ms checks")]
     if result.aged is not None:
-        aged = result.aged
-        rows += [
-            (f"after {aged.tasks:,} tasks: rate, beside a new platform", f"{aged.rate:.2f}", "0.9"),
-            ("the nodes' processor time a task, beside it", f"{aged.cost:.2f}", "1.1"),
-        ]
+        details.append(table([result.aged], title="as multiples of a new platform's"))
     if result.overload is not None:
-        overload = result.overload
-        rows += [
-            (f"delivered of {overload.tasks_per_s:.1f} tasks a second", f"{overload.delivered_per_s:.2f}", ""),
-            ("the same, of the rate before", f"{overload.share:.2f}", "0.8"),
-            ("given up by their clients", str(overload.given_up), ""),
-            ("memory of the largest process", "{} MiB, then {} MiB".format(*overload.memory_mib), ""),
-        ]
-    measured = build_table(f"{result.clients} clients for {result.seconds:.0f} s", "what | measured | goal", rows)
-    return CommandResult(result, measured, *_cause_tables(result.causes))
+        details.append(turned_table([result.overload], "under overload | measured"))
+    rate = table([result], "delivered_per_s cpu_ms", title=f"{result.clients} clients for {result.seconds:.0f} s")
+    return CommandResult(result, rate, DETAILS, *details, *_cause_tables(result.causes))
 
 
 def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[Table]:
@@ -130,7 +105,7 @@ def _cause_tables(causes: Mapping[str, Mapping[str, float]] | None) -> Iterable[
         return []
     parts = sorted({part for split in causes.values() for part in split})
     rows = [(cause, *(split.get(part, 0.0) for part in parts)) for cause, split in causes.items()]
-    return [build_table("processor ms each, by cause", ["cause", *parts], rows)]
+    return [plain_table(["processor ms each, by cause", *parts], rows)]
 
 
 @bench_app.command("virtual")
@@ -149,10 +124,16 @@ def bench_virtual(
         with progress.status(f"running the case {case}"):
             results.append(measure(case))
     with progress.status("comparing policies"):
-        results += bench_deciders()
-    columns = "case | servers | phones | virtual s | tasks | missed | processor s | tasks/s | peak MiB | share"
-    rows = [(*astuple(row)[:-1], "" if row.share is None else f"{row.share:.1%}") for row in results]
-    return CommandResult(results, build_table("virtual time", columns, rows))
+        deciders = bench_deciders()
+    city = f"{deciders[0].servers:,} servers, {deciders[0].phones:,} phones"
+    shares = [(row.case, row.tasks_per_s, row.share and 100 * row.share) for row in deciders]
+    return CommandResult(
+        results + deciders,
+        table(results, "case servers phones tasks tasks_per_s peak_mib"),
+        plain_table([city, "tasks a second", "%"], shares),
+        DETAILS,
+        table(results + deciders, "case virtual_s missed cpu_s"),
+    )
 
 
 @bench_app.command("ledger")
@@ -179,28 +160,11 @@ def bench_ledger(
         seconds = 1.0
         runs = 1
     result = measure(connections, seconds, runs, progress, against_etcd=against is not None, causes=causes)
-    # The `half_` latencies are measured at half of the throughput `per_s`.
-    rates = [
-        (
-            rate.what,
-            f"{rate.per_s:,.0f}",
-            _format_goal(rate.goal_per_s),
-            rate.half_p50_ms,
-            rate.half_p99_ms,
-            _format_goal(rate.goal_p99_ms),
-        )
-        for rate in result.rates
-    ]
-    parts = list(dict.fromkeys(part for rate in result.rates for part in rate.cpu_ms))
-    costs = [(rate.what, *(rate.cpu_ms.get(part, "") for part in parts), rate.checks) for rate in result.rates]
     return CommandResult(
         result,
-        build_table(
-            f"{result.runs} runs of {result.seconds:g} s",
-            "what | a second | goal | at half of it, median ms | 99th percentile | goal ",
-            rates,
-        ),
-        build_table("processor ms each", ["what", *parts, "as checks of a signature"], costs),
+        table(result.rates, "what per_s half_p99_ms", title=f"{result.runs} runs of {result.seconds:g} s"),
+        DETAILS,
+        table(result.rates, "what half_p50_ms cpu_ms checks"),
         *_cause_tables(result.causes),
     )
 
@@ -212,9 +176,7 @@ def bench_queue() -> CommandResult:
     from edgora.lab.benchmarks.waiting_tasks import bench_queue as measure
 
     result = measure()
-    rows = [(f"{row.waiting:,}", *(f"{ms:.1f} ms" for ms in astuple(row)[1:])) for row in result.rows]
-    head = "waiting tasks | empty block | with a result | with a changed advert"
-    return CommandResult(result, build_table(f"{result.servers} servers", head, rows))
+    return CommandResult(result, table(result.rows, title=f"{result.servers} servers"))
 
 
 @bench_app.command("recovery")
@@ -235,15 +197,8 @@ def bench_recovery(
     from edgora.lab.benchmarks.recovery import bench_recovery as measure
 
     result = measure(kills, log_mib, missed, progress, against_etcd=against is not None)
-    # Each row holds: what, measured, goal.
-    rows = [(f"{gap.what}: no commit, median", f"{gap.median_ms:,.0f} ms", "") for gap in result.gaps]
-    if result.ratio is not None:
-        rows.append(("the first to the second", f"{result.ratio:.2f}", "1.5"))
-    if result.start_s is not None:
-        rows.append((f"start with {result.log_mib:,} MiB of blocks", f"{result.start_s:.1f} s", "15 s"))
-    if result.caught_up_s is not None:
-        rows.append((f"start after {result.missed:,} missed transactions", f"{result.caught_up_s:.1f} s", "10 s"))
-    return CommandResult(result, build_table(f"{kills} kills", "what | measured | goal", rows))
+    gaps = table(result.gaps, title=f"{kills} kills")
+    return CommandResult(result, gaps, DETAILS, turned_table([result], "what | measured"))
 
 
 @bench_app.command("growth")
@@ -263,52 +218,25 @@ def bench_growth(
     from edgora.lab.benchmarks.growth import bench_growth as measure
 
     result = measure(GrowthOptions(phones=min(phones, 50) if quick else phones, quick=quick), progress)
-    runs = [*result.steady, result.crowd]
-    columns = (
-        "servers | phones | tasks/s | simulated | ratio | median ms | simulated | ratio | messages a block | simulated"
-        " | processor ms a task | simulated"
-    )
-    # `rate` and `latency` are ratios: the simulated value divided by the live one.
-    comparison = [
-        (
-            *(run.live.servers, run.live.phones),
-            *(run.live.delivered_per_s, run.simulated.delivered_per_s, run.rate or ""),
-            *(run.live.p50_ms or "", run.simulated.p50_ms or "", run.latency or ""),
-            *(run.live.messages, run.simulated.messages, run.live.cpu_ms or "", run.simulated.cpu_ms or ""),
-        )
-        for run in runs
-    ]
-    # `hosts` simulates a single consortium, and `many` splits the servers into several. `scale.one` is the result for
-    # one consortium; the other values cover all of them.
-    scale_rows = [
-        (
-            *(scale.consortia, scale.one.servers, f"{scale.phones:,}", f"{scale.delivered_per_s:,.0f}"),
-            *(scale.one.p50_ms or "", scale.one.block_ms, scale.one.messages, scale.one.kib, f"{scale.busy:.0%}"),
-        )
-        for scale in [*result.hosts, *result.many]
-    ]
+    runs, scales = [*result.steady, result.crowd], [*result.hosts, *result.many]
+    ratios = [(run.live.servers, run.live.phones, run.rate, run.latency) for run in runs]
     growth_rows = [
-        (part.what, part.against, " ".join(f"{size:,}: {value:,g}" for size, value in part.points), part.exponent or "")
+        (part.what, part.against, " ".join(f"{size:,}: {value:,g}" for size, value in part.points), part.exponent)
         for part in result.growth
     ]
     crowd = result.crowd.live
     return CommandResult(
         result,
-        build_table("live, and the same simulated", columns, comparison),
+        table([run.live for run in runs], title="live"),
+        table([run.simulated for run in runs], title="the same, simulated"),
+        plain_table("servers | phones | rate | median latency", ratios, title="simulated over live"),
         f"no more than {result.steady[-1].live.servers} servers live: {result.live_end}",
         f"{crowd.delivered:,} of {crowd.phones:,} phones that came at once were served within {crowd.seconds:g} s",
-        build_table(
-            "simulated, a host for each server",
-            "consortia | servers in each | phones | tasks/s | median ms | block ms | messages a block | KiB | cores in use",
-            scale_rows,
-        ),
-        build_table("growth", "what | against | measured | exponent", growth_rows),
+        table(scales, title="simulated, a host for each server"),
+        table([scale.one for scale in scales], title="one consortium of each of those"),
+        plain_table("what | against | measured | exponent", growth_rows, title="growth"),
         *(f"{part.what}, by {part.against}: {part.gives_out}" for part in result.growth),
     )
-
-
-def _format_goal(value: float | None) -> str:
-    return "" if value is None else f"{value:,.0f}"
 
 
 def app_commands(app: typer.Typer) -> None:

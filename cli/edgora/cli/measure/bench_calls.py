@@ -4,13 +4,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
-from msgspec.structs import astuple
+from rich.table import Table
 
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.measure.tables import DETAILS, plain_table, table
+from edgora.cli.output import CommandResult, cli_command, progress
 
 if TYPE_CHECKING:
-    from rich.table import Table
-
+    from edgora.lab.benchmarks.work.calls import Sizes
     from edgora.lab.benchmarks.work.link import LinkRow
 
 
@@ -70,16 +70,15 @@ def bench_calls(
             exists=True,
             dir_okay=False,
             metavar="PYTHON",
-            help="For `crowds`, `paired`, `limits`, `data` and `rest`: also measure the Edgora that this Python has.",
+            help="For `crowds`, `paired`, `limits`, `data` and `rest`: also measure the Edgora that this Python has, "
+            "which must be 0.10.0 or later.",
         ),
     ] = None,
     turns: Annotated[int, typer.Option(min=2, help="For `paired`: the turns of each release at each load.")] = 20,
 ) -> CommandResult:
     """Measure Python calls, maps and channels on a platform with default settings, beside Dask and joblib."""
     from edgora.lab.benchmarks.work.calls import Sizes
-    from edgora.lab.benchmarks.work.calls import bench_calls as measure
-    from edgora.lab.benchmarks.work.packages import bench_packages
-    from edgora.wire.errors import NoRuntime, Refused
+    from edgora.wire.errors import Refused
 
     for name in sorted(_UNUSED_OPTIONS.get(part, {"turns"}) | ({"turns"} if quick else set())):
         if (source := context.get_parameter_source(name)) is not None and source.name != "DEFAULT":
@@ -111,6 +110,14 @@ def bench_calls(
         link_rows, link_table = _link(quick=quick)
         return CommandResult({"link": link_rows}, link_table)
     sizes = Sizes(5, 500, 0.1, 4, 0.1) if quick else Sizes(calls, items, seconds, long_items, item_seconds)
+    return _calls(sizes, part, quick=quick)
+
+
+def _calls(sizes: Sizes, part: str, *, quick: bool) -> CommandResult:
+    from edgora.lab.benchmarks.work.calls import bench_calls as measure
+    from edgora.lab.benchmarks.work.packages import bench_packages
+    from edgora.wire.errors import NoRuntime
+
     packages = []
     try:
         if part != "plain":
@@ -119,79 +126,56 @@ def bench_calls(
         if part == "packages":
             raise
         progress.print(f"the rows with packages are left out: {error.detail}")
-    cells = [
-        (
-            row.what,
-            row.edgora_s,
-            row.joblib_s,
-            row.dask_s,
-            *((row.goal_s, "yes" if row.edgora_s <= row.goal_s else "NO") if row.goal_s else ("", "")),
-        )
-        for row in packages
-    ]
-    tables = [build_table("with packages, median seconds", "what | Edgora | joblib | Dask | goal | holds", cells)]
+    # A lone call and a large array are details here, because `crowds` and `data` measure them more closely.
+    main = [row for row in packages[1:] if "there and back" not in row.what]
+    tables = [table(main)] if packages else []
+    details = [table([row for row in packages if row not in main])] if packages else []
     if part == "packages":
-        return CommandResult({"packages": packages}, *tables)
+        return CommandResult({"packages": packages}, *tables, DETAILS, *details)
     result = measure(sizes, progress)
     result.packages = packages
-    tables = tables if packages else []
     if part == "all":
         result.link, link_table = _link(quick=quick)
         tables.append(link_table)
-    rows = [(r.what, f"{r.edgora:,g}", f"{r.dask:,g}", r.goal, "yes" if r.holds else "NO") for r in result.rows]
-    channels = [
-        (
-            r.what,
-            *("" if x is None else f"{x:,g}" for x in (r.channel, r.plain, r.dask, r.ray)),
-            r.bound,
-            "yes" if r.holds else "NO",
-        )
-        for r in result.channels
-    ]
-    parts = list(result.rows[0].cpu_s)
-    causes = [(row.name, row.tasks, *(f"{row.cpu_s.get(part, 0):.2f}" for part in parts)) for row in result.rows]
     return CommandResult(
         result,
-        build_table("calls", "what | Edgora | Dask | goal | holds", rows),
-        build_table("channels", "what | channel | plain calls | Dask | Ray | bound | holds", channels),
-        build_table("Edgora's processor time, in seconds", ["row", "tasks", *parts], causes),
+        table(result.channels, "what channel"),
+        table(result.rows[1:], "what edgora dask"),
         *tables,
+        DETAILS,
+        table(result.channels),
+        table(result.rows),
+        *details,
     )
 
 
-def _link(*, quick: bool) -> tuple[list["LinkRow"], "Table"]:
+def _link(*, quick: bool) -> tuple[list[LinkRow], Table]:
     from edgora.lab.benchmarks.work.link import LinkSizes, bench_link
 
     rows = bench_link(LinkSizes(calls=3, upload_bytes=500_000, outage_s=1) if quick else LinkSizes(), progress)
-    cells = [(r.what, *("" if x is None else f"{x:g}" for x in (r.edgora, r.http, r.must, r.goal))) for r in rows]
-    return rows, build_table("at 150 ms, 1 Mbit/s up and 5 down", "what | Edgora | plain HTTP | must | goal", cells)
+    return rows, table(rows, title="at 150 ms, 1 Mbit/s up and 5 down")
 
 
 def _offload(*, quick: bool) -> CommandResult:
     from edgora.lab.benchmarks.work.offload import bench_offload
 
     rows = bench_offload(progress, quick=quick)
-    cells = [(r.link, r.here_ms, r.away_ms, r.offload_ms, r.ratio, r.within_ms, r.late_percent) for r in rows]
-    heads = "link | always here | always away | offload | over the best choice | with `within` | late, %"
-    return CommandResult({"offload": rows}, build_table("mean latency in ms", heads, cells))
+    return CommandResult({"offload": rows}, table(rows))
 
 
 def _layouts(*, quick: bool) -> CommandResult:
     from edgora.lab.benchmarks.work.layouts import LayoutSizes, bench_layouts
 
     rows = bench_layouts(LayoutSizes((2,), 0, 0, has_allocators=False) if quick else LayoutSizes(), progress)
-    heads = (
-        "servers | users | median ms | the messages alone | calls a second | blocks a call | one consensus process, ms"
-    )
-    return CommandResult({"layouts": rows}, build_table("a trivial call", heads, list(map(astuple, rows))))
+    return CommandResult({"layouts": rows}, table(rows, title="a trivial call"))
 
 
 def _loops(*, quick: bool) -> CommandResult:
     from edgora.lab.benchmarks.work.loops import bench_loops
 
     found = bench_loops(0.02, 1) if quick else bench_loops(0.5, 5)
-    title = f"pure Python in the sandbox, beside {found.baseline}"
-    return CommandResult(found, build_table(title, "loop | times as long", list(found.multiples.items())))
+    head = ["in the sandbox", f"as a multiple of {found.baseline}"]
+    return CommandResult(found, plain_table(head, found.multiples.items()))
 
 
 def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
@@ -200,16 +184,13 @@ def _crowds(calls: int, release: Path | None, *, quick: bool) -> CommandResult:
 
     sizes = CrowdSizes(5, 20, 2, 1, 200, has_allocators=False) if quick else CrowdSizes(lone_calls=max(5, calls))
     rows = bench_crowds(sizes, 1 if quick else 3, release, progress)
-    figures = [
-        (r.what, *(f"{x:,.1f}" if x else "" for x in (r.edgora, r.unchecked, r.release, r.dask, r.ray))) for r in rows
-    ]
-    kinds = list(rows[0].cpu_ms)
-    causes = [(row.name, *(f"{row.cpu_ms.get(kind, 0):.2f}" for kind in kinds)) for row in rows if row.cpu_ms]
-    return CommandResult(
-        {"crowds": rows},
-        build_table("many calls", "median | Edgora | verify=False | release | Dask | Ray", figures),
-        build_table("Edgora's processor time for each call, in ms", ["row", *kinds], causes),
-    )
+    loads = {"lone": "in an unbroken row", "concurrent": f"{sizes.concurrent_calls} at once"}
+    loads |= {"clients": f"from {sizes.clients} clients"}
+    loads |= {"waiting channel": "in a channel", "busy channel": "in a busy channel"}
+    head = "processor ms of a call | client | 4 API processes | 4 consensus processes | sandbox workers"
+    kinds = "client", "api", "consensus", "sandbox"
+    costs = [(loads[row.name], *map(row.cpu_ms.get, kinds)) for row in rows if row.name in loads]
+    return CommandResult({"crowds": rows}, table(rows, first="one run" if quick else ""), plain_table(head, costs))
 
 
 def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
@@ -219,8 +200,7 @@ def _paired(release: Path, turns: int, *, quick: bool) -> CommandResult:
     small = CrowdSizes(lone_calls=3, clients=2, seconds=0.5, has_allocators=False)
     sizes = small if quick else CrowdSizes(lone_calls=15, seconds=3)
     rows = bench_paired(sizes, 2 if quick else turns, release, progress)
-    cells = [(r.what, f"{r.edgora:.1f}", f"{r.release:.1f}", f"{r.ratio:.2f} ± {r.error:.2f}") for r in rows]
-    return CommandResult({"paired": rows}, build_table("in turns", "median | Edgora | release | ratio", cells))
+    return CommandResult({"paired": rows}, table(rows, title="in turns"))
 
 
 def _rest(release: Path | None, *, quick: bool) -> CommandResult:
@@ -229,16 +209,21 @@ def _rest(release: Path | None, *, quick: bool) -> CommandResult:
     small = RestSizes(kept_jobs=2, callers=2, turns=1, turn_s=0.3, has_allocators=False, backlog=40)
     small = small._replace(photos=(), matrix_rows=20)
     rows = bench_rest(small if quick else RestSizes(), release, progress)
-    cells = [
-        (
-            r.what,
-            r.system,
-            *("" if x is None else f"{x:,.1f}" for x in (r.median_ms, r.p99_ms, r.per_s, r.cpu_ms, r.blocks)),
-        )
-        for r in rows
-    ]
-    heads = "load | system | median ms | p99 ms | a second | processor ms | blocks"
-    return CommandResult({"rest": rows}, build_table("kernels by REST", heads, cells))
+    ours = {row.what: row for row in rows if row.system != "release"}
+    inputs = tuple(what.removesuffix(", unchecked") for what in ours if what.endswith(", unchecked"))
+    small_rows = [row for what, row in ours.items() if not what.startswith(inputs)]
+    times = []
+    for what in inputs:
+        checked, unchecked, plain = (ours[what + how].median_ms for how in ("", ", unchecked", ", plain FastAPI"))
+        times.append((what, checked, unchecked, plain, unchecked / plain))
+    head = "median ms | Edgora | with `verify=false` | plain FastAPI | unchecked, as a multiple of that"
+    return CommandResult(
+        {"rest": rows},
+        table(small_rows, "what median_ms p99_ms per_s cpu_ms blocks"),
+        plain_table(head, times),
+        DETAILS,
+        table([row for row in rows if release or row not in small_rows]),
+    )
 
 
 def _overload(*, quick: bool) -> CommandResult:
@@ -246,11 +231,7 @@ def _overload(*, quick: bool) -> CommandResult:
 
     small = OverloadSizes(multiples=(2,), patiences=0.5, rest_s=0, photo_side=64, has_allocators=False)
     rows = bench_overload(small if quick else OverloadSizes(), progress)
-    cells = [[f"{cell:,.2f}" if isinstance(cell, float) else cell for cell in astuple(row)] for row in rows]
-    heads = "task | capacity, a second | patience, s | load | sent | answered | refused | goodput | gateway, MiB"
-    return CommandResult(
-        {"overload": rows}, build_table("load and goodput, as multiples of the capacity", heads, cells)
-    )
+    return CommandResult({"overload": rows}, table(rows, title="load and goodput are multiples of the capacity"))
 
 
 def _limits(release: Path | None) -> CommandResult:
@@ -258,24 +239,11 @@ def _limits(release: Path | None) -> CommandResult:
 
     progress.print("this takes about two minutes for each release")
     rows = bench_limits(release)
-    cells = [
-        (
-            r.what,
-            *("" if x is None else f"{x:.3g}" for x in (r.edgora, r.release, r.bound)),
-            "yes" if r.edgora <= r.bound else "NO",
-        )
-        for r in rows
-    ]
-    return CommandResult({"limits": rows}, build_table("limits", "what | Edgora | release | bound | holds", cells))
+    return CommandResult({"limits": rows}, table(rows))
 
 
 def _data(release: Path | None, *, quick: bool) -> CommandResult:
     from edgora.lab.benchmarks.work.large_data import DataSizes, bench_data
 
     rows = bench_data(DataSizes(5, 50, 1, 1) if quick else DataSizes(), 1, release, progress)
-    cells = [
-        (r.what, *(f"{x:,.2f}" if x else "" for x in (r.edgora, r.release, r.joblib, r.must, r.goal))) for r in rows
-    ]
-    return CommandResult(
-        {"data": rows}, build_table("large data", "what | Edgora | release | joblib | must | goal", cells)
-    )
+    return CommandResult({"data": rows}, table(rows))

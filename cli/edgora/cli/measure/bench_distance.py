@@ -4,7 +4,8 @@ from typing import Annotated
 
 import typer
 
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.measure.tables import table
+from edgora.cli.output import CommandResult, cli_command, progress
 
 
 @cli_command(needs_extra="dev")
@@ -17,6 +18,5 @@ def bench_distance(
 
     small = DistanceSizes(starts=1, calls=2, file_bytes=300_000, stay_s=0, patience_s=0)
     rows = measure(small if quick else DistanceSizes(), progress)
-    cells = [(row.what, str(row.python), str(row.javascript or "")) for row in rows]
     title = "5 ms from one server, and 105 to 155 ms from three"
-    return CommandResult({"distance": rows}, build_table(title, "what | Python | JavaScript", cells))
+    return CommandResult({"distance": rows}, table(rows, title=title))

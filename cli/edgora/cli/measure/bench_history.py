@@ -5,9 +5,9 @@ from typing import Annotated
 
 import typer
 from msgspec import Struct
-from msgspec.structs import astuple
 
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.measure.tables import table, turned_table
+from edgora.cli.output import CommandResult, cli_command, progress
 
 
 @cli_command(needs_extra="lab")
@@ -18,23 +18,8 @@ def bench_history(
     from edgora.lab.benchmarks.history import bench_history as measure
 
     result = measure(tasks, progress)
-    labels = {
-        "execute_ms": "to execute a task, processor ms",
-        "store_ms": "to store it",
-        "follow_ms": "to follow it in the API process",
-        "snapshot_ms": "to store a snapshot of the state",
-        "find_ms": "to find an old task",
-        "list_ms": "to list the newest 50",
-        "search_ms": "to search for an old task",
-        "filter_ms": "to filter all tasks in vain",
-        "start_ms": "to follow again after a restart",
-        "memory_mib": "memory of both processes, MiB",
-        "disk_mib": "disk, MiB",
-    }
-    rows = [(label, *(getattr(costs, name) for costs in result.costs)) for name, label in labels.items()]
-    return CommandResult(
-        result, build_table("one node", ["after", *(f"{costs.tasks:,} tasks" for costs in result.costs)], rows)
-    )
+    head = ["one node after", *(f"{costs.tasks:,} tasks" for costs in result.costs)]
+    return CommandResult(result, turned_table(result.costs, head))
 
 
 @cli_command(needs_extra="lab")
@@ -53,12 +38,7 @@ def bench_retention(
         "an idle ledger": result.idle,
         "a busy ledger": result.busy,
     }
-    tables = [
-        build_table(title, [name.replace("_", " ") for name in rows[0].__struct_fields__], map(astuple, rows))
-        for title, rows in parts.items()
-        if rows
-    ]
-    return CommandResult(result, *tables)
+    return CommandResult(result, *(table(rows, title=title) for title, rows in parts.items() if rows))
 
 
 @cli_command(needs_extra="lab")
@@ -70,6 +50,5 @@ def bench_journal(
     from edgora.lab.benchmarks.work.journal import bench_journal as measure
 
     result = measure(tasks, rounds, progress)
-    head = "ended tasks | start | first call | next call"
-    table = build_table("the client's processor time, ms", head, map(astuple, result.costs))
-    return CommandResult(result, table, f"migrated in {result.migration_s} s to {result.disk_mib} MiB")
+    costs = table(result.costs, title="the client's processor time, ms")
+    return CommandResult(result, costs, f"migrated in {result.migration_s} s to {result.disk_mib} MiB")

@@ -1,11 +1,14 @@
-"""`edgora bench programs` and `models`: compiled programs and models, each beside its run without a platform."""
+"""`edgora bench programs`, `models` and `solvers`: each kind of work beside its peer."""
 
 from importlib.util import find_spec
 from typing import Annotated, Literal
 
 import typer
 
-from edgora.cli.output import CommandResult, build_table, cli_command, progress
+from edgora.cli.measure.tables import DETAILS, plain_table, table, turned_table
+from edgora.cli.output import CommandResult, cli_command, progress
+from edgora.cli.research.allocate import PAPER_NAMES
+from edgora.cli.research.papers import limit_to_one_thread, print_progress
 from edgora.foundation.extras import install_command
 
 
@@ -23,46 +26,15 @@ def bench_programs(
     from edgora.lab.benchmarks.work.programs import bench_programs as measure
 
     result = measure(0.1 if quick else seconds, 10**6 * (10 if quick else megabytes), progress)
-    programs = [
-        (
-            times.program,
-            f"{times.fuel / 1e9:,.1f}",
-            f"{times.native_s:.2f}",
-            f"{times.sandbox_s:.2f}",
-            f"{times.first_s:.2f}",
-            times.attempts,
-            f"{times.again_s:.2f}",
-            "" if times.quoted_s is None else f"{times.quoted_s:.2f}",
-        )
-        for times in result.programs
-    ]
-    file, idle, busy = result.file, result.small_idle, result.small_busy
-    hashed_s = file.sha256sum_s
-    file_rows = [  # what, measured, goal
-        ("upload", f"{file.upload_s:.2f} s, {file.bytes / 1e6 / file.upload_s:,.0f} MB/s", ""),
-        ("sha256sum", "not installed" if hashed_s is None else f"{hashed_s:.2f} s", ""),
-        ("upload, as a multiple of sha256sum's time", f"{file.upload_s / hashed_s:.1f}" if hashed_s else "", "3"),
-        *((f"its processor time, {part}", f"{s:.2f} s", "") for part, s in file.upload_cpu_s.items()),
-        ("upload and run", f"{file.first_s:.2f} s", ""),
-        ("the same run again", f"{file.again_s:.2f} s, {file.again_uploaded:,} bytes sent", "0 bytes"),
-        *((f"more memory, {part}", f"{mb:,.0f} MB", "150 MB") for part, mb in file.memory_growth_mb.items()),
-    ]
-    small_rows = [
-        ("idle", idle.tasks, idle.p50_ms, idle.p99_ms, "p50 75"),
-        (
-            f"two long runs, and an upload of {result.busy_upload_s:.1f} s",
-            busy.tasks,
-            busy.p50_ms,
-            busy.p99_ms,
-            "p99 500",
-        ),
-    ]
-    columns = "program | Gfuel | native | sandbox | first run | its attempts | second run | its quote"
+    small = {"alone": result.small_idle, "beside two long runs and an upload": result.small_busy}
     return CommandResult(
         result,
-        build_table("programs, in seconds", columns, programs),
-        build_table(f"a file of {file.bytes / 1e6:,.0f} MB", "what | measured | goal", file_rows),
-        build_table("small tasks", "platform | tasks | p50 ms | p99 ms | goal", small_rows),
+        table(result.programs, "program native_s sandbox_s first_s again_s"),
+        table([result.file], "bytes sha256sum_s upload_s first_s again_s"),
+        plain_table("a small task, ms | median | p99", ((what, ms.p50_ms, ms.p99_ms) for what, ms in small.items())),
+        DETAILS,
+        table(result.programs, "program fuel attempts quoted_s", first="program"),
+        turned_table([result.file], "the file | measured", "upload_cpu_s again_uploaded memory_growth_mb"),
     )
 
 
@@ -86,35 +58,43 @@ def bench_models(
         progress.print(f"chat and speech are left out: they need `{install_command('chat')}`", soft_wrap=True)
     elif only != "onnx":
         generating = bench_generation(3 if quick else calls, progress)
-        cells = [(r.model, r.what, r.alone, r.edgora, r.goal, "yes" if r.holds else "NO") for r in generating]
-        tables.append(build_table("chat and speech", "model | what | onnxruntime-genai | Edgora | goal | holds", cells))
+        tables.append(table(generating))
     if only == "generating":
         return CommandResult({"machine": machine, "generating": generating}, *tables)
     result = measure(*((3, 200) if quick else (calls, sentences)), progress)
     result.generating = generating
-    bulk, parts = result.bulk, list(result.bulk.cpu_ms)
-    names = [f"{row.model}, {row.runtime}" for row in result.rows]
-    figures = [(row.alone_ms, row.ms, row.goal_ms, row.holds, row.cpu_ms) for row in result.rows]
-    figures.append((1000 * bulk.alone_s, 1000 * bulk.seconds, 1000 * bulk.goal_s, bulk.holds, bulk.cpu_ms))
-    rows = list(zip([*names, f"embed of {bulk.sentences:,} sentences, {bulk.cores} cores"], figures, strict=True))
-    times = [(name, *(f"{ms:,.0f}" for ms in row[:3]), "yes" if row[3] else "NO") for name, row in rows]
-    causes = [(name, *(f"{row[4].get(part, 0):,.0f}" for part in parts)) for name, row in rows]
-    channels = [
-        (name, row.alone_ms, row.channel_ms, {True: "yes", False: "NO", None: ""}[row.channel_holds])
-        for name, row in zip(names, result.rows, strict=True)
-    ]
-    links = [f"{link.mbit:g} Mbit/s, {link.round_trip_ms} ms" for link in LINKS]
-    gains = [
-        (name, row.requests, f"{row.sent_bytes:,}", *row.pays_from.values())
-        for name, row in zip(names, result.rows, strict=True)
-    ]
+    links = "; ".join(f"{link.name} has {link.mbit:g} Mbit/s and {link.round_trip_ms} ms" for link in LINKS)
+    gain = "how many times slower a device must be to gain from a task"
     return CommandResult(
         result,
-        build_table("models, in ms", "what | onnxruntime | Edgora | goal | holds", times),
-        build_table("in a channel, in ms", "what | onnxruntime | Edgora | within 1.1 times + 10 ms", channels),
-        build_table("processor time, in ms", ["what", *parts], causes),
-        build_table(
-            "offloading pays for a device that is so many times slower", ["what", "requests", "bytes", *links], gains
-        ),
+        table(result.rows, "model runtime alone_ms channel_ms ms"),
+        table([result.bulk], "sentences alone_s seconds"),
+        table(result.rows, "model runtime pays_from", first=gain, title=links),
         *tables,
+        DETAILS,
+        table(result.rows, "model runtime requests sent_bytes cpu_ms", first="a task"),
+        table([result.bulk], "sentences cores cpu_ms"),
     )
+
+
+@cli_command(needs_extra="lab")
+def bench_solvers(
+    only: Annotated[
+        list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPER_NAMES}; repeat for more.")
+    ] = None,
+    seeds: Annotated[int, typer.Option(min=1, help="Number of random instances of each problem.")] = 3,
+) -> CommandResult:
+    """Compare the gap and time of each paper's algorithm with those of our solver."""
+    limit_to_one_thread()
+    from edgora.allocator import papers
+    from edgora.allocator.goals.comparison import compare_solvers
+
+    problems = only or papers.names_offering("compared")
+    rows = [row for problem in problems for row in compare_solvers(problem, seeds, print_progress)]
+    cells = [(f"`{row.solver}`", round(row.gap_percent, 2) or 0, row.cpu_s) for row in rows]  # `or` avoids "-0"
+    pairs = [
+        (row.problem, *theirs, *ours, "a proven bound" if row.is_proven else "the better plan")
+        for row, theirs, ours in zip(rows[::2], cells[::2], cells[1::2], strict=True)
+    ]
+    head = "paper | its algorithm | gap, % | seconds | our solver | gap, % | seconds | gap to"
+    return CommandResult({"solvers": rows}, plain_table(head, pairs))

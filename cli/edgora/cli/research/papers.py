@@ -82,7 +82,7 @@ def reproduce(
     if (library or device) and on == "here":
         setting.deep_library()  # refuses now, not minutes later at the first item that trains
     with open_workers(on) as pool:
-        documents = reproduce_all(names, out, setting, _print_progress, pool)
+        documents = reproduce_all(names, out, setting, print_progress, pool)
     parts: list[str | Table] = []
     for document in documents:
         parts += ["", f"{document.item}: {document.title} ({document.cpu_s:g} s CPU)", document.how, document.paragraph]
@@ -138,8 +138,8 @@ def bench_allocator(
     from edgora.allocator.goals import run_goals
     from edgora.allocator.goals.growth import draw_growth, measure_growth
 
-    result = run_goals(only or papers.names_offering("goals"), _print_progress)
-    curves = measure_growth(only or papers.names_offering("growth"), _print_progress) if growth else []
+    result = run_goals(only or papers.names_offering("goals"), print_progress)
+    curves = measure_growth(only or papers.names_offering("growth"), print_progress) if growth else []
     files = draw_growth(curves, out) if out is not None and curves else []
     document = {
         "machine": result.machine,
@@ -182,33 +182,6 @@ def bench_allocator(
     return CommandResult(document, goals, growth_table)
 
 
-@cli_command(needs_extra="lab")
-def bench_solvers(
-    only: Annotated[
-        list[str] | None, typer.Option("--only", metavar="PROBLEM", help=f"One of {PAPER_NAMES}; repeat for more.")
-    ] = None,
-    seeds: Annotated[int, typer.Option(min=1, help="Number of random instances of each problem.")] = 3,
-) -> CommandResult:
-    """Compare the gap and time of each paper's algorithm with those of our solver."""
-    limit_to_one_thread()
-    from edgora.allocator import papers
-    from edgora.allocator.goals.comparison import compare_solvers
-
-    problems = only or papers.names_offering("compared")
-    rows = [row for problem in problems for row in compare_solvers(problem, seeds, _print_progress)]
-    cells = [
-        (
-            r.problem,
-            r.solver,
-            f"{r.gap_percent:.2f}",
-            "a proven bound" if r.is_proven else "the better",
-            f"{r.cpu_s:.3g}",
-        )
-        for r in rows
-    ]
-    return CommandResult({"solvers": rows}, build_table("solvers", "problem | solver | gap, % | to | CPU s", cells))
-
-
 @cli_command(needs_extra="learn")
 def bench_env() -> CommandResult:
     """Measure the speed of the learning environments.
@@ -218,7 +191,7 @@ def bench_env() -> CommandResult:
     limit_to_one_thread()
     from edgora.allocator.learn.bench import measure_environments
 
-    results = list(measure_environments(_print_progress))
+    results = list(measure_environments(print_progress))
     speeds = build_table(
         "slots per CPU second, one thread",
         "environment | settings | batch | slots/s | goal",
@@ -236,7 +209,7 @@ def bench_env() -> CommandResult:
     return CommandResult({"environments": results}, speeds)
 
 
-def _print_progress(line: str) -> None:
+def print_progress(line: str) -> None:
     progress.print(line, highlight=False)
 
 

@@ -1,7 +1,8 @@
 """Benchmarks of the whole platform: `edgora bench VERB`.
 
 A benchmark starts what it measures, and returns a Struct whose field names are the keys of the verb's JSON output.
-A new one gets a module here, and a verb in `cli.measure.bench` that formats the result. Any package but `cli` may be
+Their annotations have the headings of its tables, for the terminal and the manual: see `cli.measure.tables`.
+A new one gets a module here, and a verb in `cli.measure.bench`. Any package but `cli` and `testing` may be
 imported. The benchmarks of allocators and gas are not here, but next to the code that they measure.
 
 The verbs:

@@ -119,8 +119,6 @@ async def etcd_cluster() -> AsyncIterator[EtcdCluster]:
 class EtcdPuts(WriteLoad):
     """Writes to etcd. Each put has a new key, and key and value together are `octets` bytes long."""
 
-    goal_per_s = None  # a baseline has no throughput to reach
-
     def __init__(self, etcd: EtcdCluster, connections: int, octets: int) -> None:
         self.label = "etcd: one put a POST"
         self.connections = connections

@@ -11,7 +11,7 @@ accurate the simulation is. Then it gives each server its own host.
 import asyncio
 import time
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 import psutil
@@ -113,13 +113,13 @@ class LiveVsSimulated(msgspec.Struct, kw_only=True):
 class SimulatedConsortia(msgspec.Struct, kw_only=True):
     """A simulation of one or several equal consortia in which every server has its own host."""
 
-    consortia: int
-    servers: int
+    consortia: Annotated[int, "consortia"]
+    servers: Annotated[int, "servers"]
     """The total over all consortia, as is `phones`."""
-    phones: int
-    delivered_per_s: float
+    phones: Annotated[int, "phones"]
+    delivered_per_s: Annotated[float, "tasks a second"]
     """The total throughput of all consortia."""
-    busy: float
+    busy: Annotated[float, "share of the cores in use"]
     """The mean utilization of the servers' cores. Each server has two cores."""
     one: LoadMetrics
     """The result for one consortium. Only one is simulated, and the totals are multiples of it."""

@@ -15,6 +15,7 @@ from dataclasses import replace as replace_field
 from pathlib import Path
 from shutil import disk_usage
 from tempfile import TemporaryDirectory
+from typing import Annotated
 
 import msgspec
 from msgspec.structs import replace
@@ -52,22 +53,22 @@ _LOG_OCTETS = 256 * 2**20
 class LoadMetrics(msgspec.Struct, kw_only=True):
     """The result of one load run, live or simulated."""
 
-    servers: int
-    phones: int
+    servers: Annotated[int, "servers"]
+    phones: Annotated[int, "phones"]
     seconds: float
     delivered: int
     failed: int = 0
-    delivered_per_s: float
-    p50_ms: float | None
+    delivered_per_s: Annotated[float, "tasks a second"]
+    p50_ms: Annotated[float | None, "median ms"]
     """The median latency from submitting the picture to opening the result."""
     blocks: int
-    block_ms: float
+    block_ms: Annotated[float, "block ms"]
     """The mean time between blocks."""
-    messages: float
+    messages: Annotated[float, "messages a block"]
     """Messages between servers per block, excluding transaction gossip."""
-    kib: float
+    kib: Annotated[float, "KiB a block"]
     """KiB sent between servers per block, including gossip."""
-    cpu_ms: float | None
+    cpu_ms: Annotated[float | None, "processor ms a task"]
     """CPU milliseconds per delivered task, summed over all servers and phones."""
     views: int
     """The number of view changes, each of which replaces the primary."""

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from itertools import islice
 from pathlib import Path
+from typing import Annotated
 
 import msgspec
 import psutil
@@ -68,26 +69,22 @@ class NodeCosts(msgspec.Struct, kw_only=True):
     """A node's costs after `tasks` settled tasks. All times are CPU milliseconds."""
 
     tasks: int
-    execute_ms: float
+    execute_ms: Annotated[float, "to execute a task, processor ms"]
     """Executing one task's transactions in the consensus process."""
-    store_ms: float
+    store_ms: Annotated[float, "to store it"]
     """Writing one task's transactions to the block store."""
-    follow_ms: float
-    """Applying one task's transactions in the API process."""
-    snapshot_ms: float
-    """Taking and storing one snapshot."""
-    find_ms: float
+    follow_ms: Annotated[float, "to follow it in the API process"]
+    snapshot_ms: Annotated[float, "to store a snapshot of the state"]
+    find_ms: Annotated[float, "to find an old task"]
     """Looking up one old task by its id."""
-    list_ms: float
-    """Listing the newest 50 tasks."""
-    start_ms: float
-    """Restarting the follower and letting it catch up."""
-    memory_mib: int
+    list_ms: Annotated[float, "to list the newest 50"]
+    start_ms: Annotated[float, "to follow again after a restart"]
+    memory_mib: Annotated[int, "memory of both processes, MiB"]
     """The resident memory of this process, which holds both halves."""
-    disk_mib: float
-    search_ms: float = 0.0
+    disk_mib: Annotated[float, "disk, MiB"]
+    search_ms: Annotated[float, "to search for an old task"] = 0.0
     """One search of the board for an old task."""
-    filter_ms: float = 0.0
+    filter_ms: Annotated[float, "to filter all tasks in vain"] = 0.0
     """The slowest list of tasks: one whose filter has no index, and fits none."""
 
 

@@ -20,8 +20,6 @@ from edgora.wire.errors import Refused
 
 _WRITE_OCTETS = 150
 """The size of one transaction or etcd put, in bytes."""
-_GOAL_P99_MS = 100.0
-"""The goal for the p99 latency."""
 _TXS_PER_POST = 64
 """Transactions per POST in the batched runs."""
 _CONNECTION_DIVISOR = 4
@@ -66,7 +64,7 @@ async def _measure(
         progress.print("the senders make their deposits", highlight=False)
         senders = await FundedSenders.with_deposits(list(nodes.urls.values()), connections)
         batch_connections = -(-connections // _CONNECTION_DIVISOR)  # rounded up
-        unbatched = NoopTransactions(nodes, senders, connections, octets=_WRITE_OCTETS, goal_per_s=2_500)
+        unbatched = NoopTransactions(nodes, senders, connections, octets=_WRITE_OCTETS)
         batched = NoopTransactions(
             nodes,
             senders,
@@ -74,9 +72,8 @@ async def _measure(
             octets=_WRITE_OCTETS,
             txs_per_post=_TXS_PER_POST,
             lanes=8,  # per connection; a lane is a numbered sequence of one sender's transactions
-            goal_per_s=6_000,
         )
-        rates = await measure_rates([unbatched, batched, *baselines], machine, seconds, runs, _GOAL_P99_MS, progress)
+        rates = await measure_rates([unbatched, batched, *baselines], machine, seconds, runs, progress)
         by_cause = None
         if causes:
             progress.print("once more, to see where the time goes", highlight=False)

@@ -13,7 +13,7 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 from PIL import Image
@@ -51,14 +51,13 @@ _SAMPLE_CHECKS = 20
 class OverloadResult(msgspec.Struct, kw_only=True):
     """The result of submitting tasks on a fixed schedule, at three times the steady throughput."""
 
-    tasks_per_s: float
-    delivered_per_s: float
-    share: float
-    """`delivered_per_s` divided by the throughput without overload. Goal: 0.8."""
-    given_up: int
+    tasks_per_s: Annotated[float, "sent a second"]
+    delivered_per_s: Annotated[float, "delivered a second"]
+    share: Annotated[float, "the same, over the rate without overload"]
+    given_up: Annotated[int, "given up by their clients"]
     """Tasks that their clients gave up, after a timeout of one minute or a permanent refusal."""
     p99_ms: float | None
-    memory_mib: tuple[int, int]
+    memory_mib: Annotated[tuple[int, int], "largest process before and after, MiB"]
     """The largest resident memory of any node process, before and after the overload."""
 
 
@@ -66,19 +65,17 @@ class SteadyResult(msgspec.Struct, kw_only=True):
     """The result of a closed loop, in which each client submits one task after another."""
 
     seconds: float
-    delivered: int
+    delivered: Annotated[int, "delivered"]
     """The number of results that clients received, verified and opened."""
-    failed: int
-    delivered_per_s: float
-    settled_per_s: float
+    failed: Annotated[int, "failed"]
+    delivered_per_s: Annotated[float, "results a second"]
+    settled_per_s: Annotated[float, "settled a second"]
     """Tasks per second that were finished and later paid; see `paid_per_s`."""
-    p50_ms: float
-    """The median latency from submitting the picture to opening the result."""
-    p99_ms: float
-    """The p99 of the same latency."""
-    cpu_ms: dict[str, float]
+    p50_ms: Annotated[float, "picture to opened result, median ms"]
+    p99_ms: Annotated[float, "the same, 99th percentile"]
+    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
     """CPU milliseconds per delivered task, by part. `client` is this process."""
-    checks: float
+    checks: Annotated[float, "the nodes' processor time, in signature checks"]
     """The nodes' CPU time per task, divided by that of one signature check in the same run, to cancel CPU speed."""
 
 
@@ -88,12 +85,12 @@ class OldVsNew(msgspec.Struct, kw_only=True):
     The two get the same load alternately, so that noise on the machine affects both.
     """
 
-    tasks: int
+    tasks: Annotated[int, "earlier tasks"]
     """The number of tasks that the old platform had run before."""
-    rate: float
-    """The old platform's throughput divided by the new one's, as the median over the turns. Goal: 0.9."""
-    cost: float
-    """The same ratio for the nodes' CPU time per task. Goal: 1.1."""
+    rate: Annotated[float, "rate"]
+    """The old platform's throughput divided by the new one's, as the median over the turns."""
+    cost: Annotated[float, "the nodes' processor time a task"]
+    """The same ratio for the nodes' CPU time per task."""
     old: list[SteadyResult]
     """The old platform's result in each turn."""
     new: list[SteadyResult]

@@ -7,7 +7,7 @@ rate. Compared services are measured alternately (A B A B …), so that noise on
 import statistics
 import time
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple, Protocol
+from typing import Annotated, NamedTuple, Protocol
 
 import msgspec
 from rich.console import Console
@@ -31,8 +31,6 @@ class WriteLoad(Protocol):
     urls: Sequence[str]
     expected: ExpectedReply
     """The expected reply to a POST. It also says how many writes a POST carries."""
-    goal_per_s: float | None
-    """The throughput to reach. None for a baseline, which has no goals."""
 
     def build_requests(self, per_connection: int) -> Sequence[Sequence[bytes]]:
         """Build `per_connection` new POSTs for each connection. Unsent POSTs from the previous call become invalid."""
@@ -50,20 +48,17 @@ class WriteLoad(Protocol):
 class WriteRates(msgspec.Struct, kw_only=True):
     """The results for one kind of writes, as medians over the runs."""
 
-    what: str
+    what: Annotated[str, "writes"]
     """The `label` of the load."""
     connections: int
-    per_s: float
+    per_s: Annotated[float, "a second"]
     """Writes per second in a closed loop."""
-    goal_per_s: float | None
-    half_p50_ms: float
+    half_p50_ms: Annotated[float, "median at half the rate, ms"]
     """The median latency in an open loop at half of `per_s`, from a POST's scheduled time to its reply."""
-    half_p99_ms: float
-    """The p99 of the same latency."""
-    goal_p99_ms: float | None
-    cpu_ms: dict[str, float]
+    half_p99_ms: Annotated[float, "p99 at half that rate, ms"]
+    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
     """CPU milliseconds per write in the closed loop, by part of the service. `generator` is this process."""
-    checks: float
+    checks: Annotated[float, "in signature checks"]
     """The service's CPU time per write, divided by that of one signature check, so that CPU speed cancels out."""
     repeated: int
     """The total of POSTs that were retried after an unexpected reply or a lost connection."""
@@ -83,7 +78,7 @@ class LoopResult(NamedTuple):
 
 
 async def measure_rates(
-    subjects: Sequence[WriteLoad], machine: Machine, seconds: float, runs: int, goal_p99_ms: float, progress: Console
+    subjects: Sequence[WriteLoad], machine: Machine, seconds: float, runs: int, progress: Console
 ) -> list[WriteRates]:
     """Measure each subject with a warm-up, `runs` closed loops and `runs` open loops. Each loop lasts `seconds`."""
     closed_loops: list[list[LoopResult]] = [[] for _ in subjects]
@@ -104,7 +99,7 @@ async def measure_rates(
             posts = _posts_needed(subject, _HEADROOM * rate / 2 * seconds)
             results.append(await _run(subject, seconds, posts, rate / 2))
     return [
-        _summarize(subject, closed_runs, open_runs, machine, goal_p99_ms)
+        _summarize(subject, closed_runs, open_runs, machine)
         for subject, closed_runs, open_runs in zip(subjects, closed_loops, open_loops, strict=True)
     ]
 
@@ -143,11 +138,7 @@ async def _run(subject: WriteLoad, seconds: float, posts: int, per_s: float | No
 
 
 def _summarize(
-    subject: WriteLoad,
-    closed_loops: Sequence[LoopResult],
-    open_loops: Sequence[LoopResult],
-    machine: Machine,
-    goal_p99_ms: float,
+    subject: WriteLoad, closed_loops: Sequence[LoopResult], open_loops: Sequence[LoopResult], machine: Machine
 ) -> WriteRates:
     cpu_ms = {
         part: round(statistics.median(run.cpu_ms[part] for run in closed_loops), 3) for part in closed_loops[0].cpu_ms
@@ -156,10 +147,8 @@ def _summarize(
         what=subject.label,
         connections=subject.connections,
         per_s=round(statistics.median(run.per_s for run in closed_loops), 1),
-        goal_per_s=subject.goal_per_s,
         half_p50_ms=statistics.median(percentile(run.latencies_ms, 0.5) for run in open_loops),
         half_p99_ms=statistics.median(percentile(run.latencies_ms, 0.99) for run in open_loops),
-        goal_p99_ms=None if subject.goal_per_s is None else goal_p99_ms,
         cpu_ms=cpu_ms,
         checks=machine.in_signature_checks(cpu_ms, excluding="generator"),
         repeated=sum(run.retries for run in (*closed_loops, *open_loops)),

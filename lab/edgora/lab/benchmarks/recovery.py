@@ -9,6 +9,7 @@ import statistics
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from itertools import pairwise
+from typing import Annotated
 
 import msgspec
 from rich.console import Console
@@ -47,24 +48,23 @@ _SEND_TIMEOUT_S = 600.0
 class CommitGaps(msgspec.Struct, kw_only=True):
     """The gaps of one service (`what`: "edgora" or "etcd"), over all its kills."""
 
-    what: str
+    what: Annotated[str, "pause after the leader is killed"]
     kills: int
-    median_ms: float
-    longest_ms: float
+    median_ms: Annotated[float, "median ms"]
+    longest_ms: Annotated[float, "longest"]
 
 
 class RecoveryResult(msgspec.Struct, kw_only=True):
     machine: Machine
     gaps: list[CommitGaps]
-    ratio: float | None
-    """The ledger's median gap divided by etcd's. Goal: at most 1.5."""
-    start_s: float | None
-    """Seconds until a restarted node serves all of its `log_mib` MiB of blocks. Goal for 1 GiB: 15 s."""
-    log_mib: int
+    ratio: Annotated[float | None, "the ledger's median pause over etcd's"]
+    start_s: Annotated[float | None, "a node's start, s"]
+    """Seconds until a restarted node serves all of its `log_mib` MiB of blocks."""
+    log_mib: Annotated[int, "its blocks, MiB"]
     """The MiB of transactions that were written before `start_s` was measured."""
-    caught_up_s: float | None
-    """Seconds until a restarted node has the transactions that it missed. Goal for 10,000: 10 s."""
-    missed: int
+    caught_up_s: Annotated[float | None, "a node's start after missed transactions, s"]
+    """Seconds until a restarted node has the transactions that it missed."""
+    missed: Annotated[int, "their number"]
     """The number of transactions that were ordered while that node was down."""
 
 

@@ -9,6 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import Annotated
 
 import msgspec
 import psutil
@@ -34,33 +35,33 @@ _DAY_MS = 86_400_000
 class PlatformSample(msgspec.Struct, kw_only=True):
     """The whole platform after it has idled for `hours` by the adverts' clock."""
 
-    hours: float
-    height: int
-    stored_blocks: int
+    hours: Annotated[float, "hours"]
+    height: Annotated[int, "height"]
+    stored_blocks: Annotated[int, "stored blocks"]
     """Of node 0."""
-    disk_kib: int
+    disk_kib: Annotated[int, "disk, KiB"]
     """The whole folder, without logs."""
-    log_bytes: int
-    chain_blocks: int
-    chain_writes: int
+    log_bytes: Annotated[int, "logs, bytes"]
+    chain_blocks: Annotated[int, "chain blocks"]
+    chain_writes: Annotated[int, "chain writes"]
     """The samples so far at which the chain's state had been written again."""
-    metrics: int
+    metrics: Annotated[int, "metrics"]
     """The series of node 0."""
-    memory_mib: int
+    memory_mib: Annotated[int, "memory, MiB"]
     """Of all processes, the chain and Redis among them."""
-    cores: float
+    cores: Annotated[float, "cores"]
     """The processor time of all processes since the last sample, divided by the real time."""
 
 
 class LedgerSample(msgspec.Struct, kw_only=True):
     """One node's stores after `days` of ledger time."""
 
-    days: float
-    tasks: int
-    height: int
-    stored_blocks: int
-    disk_kib: int
-    memory_mib: int
+    days: Annotated[float, "days"]
+    tasks: Annotated[int, "tasks"]
+    height: Annotated[int, "height"]
+    stored_blocks: Annotated[int, "stored blocks"]
+    disk_kib: Annotated[int, "disk, KiB"]
+    memory_mib: Annotated[int, "memory, MiB"]
 
 
 class RetentionResult(msgspec.Struct, kw_only=True):

@@ -13,7 +13,7 @@ import statistics
 import time
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 import numpy as np
@@ -65,10 +65,10 @@ class KernelLatency(msgspec.Struct, kw_only=True):
     `platform_ms` counts from a task's arrival to its verified result, under the benchmark's load.
     """
 
-    kernel: str
-    direct_ms: float
-    platform_ms: float
-    ratio: float
+    kernel: Annotated[str, "kernel"]
+    direct_ms: Annotated[float, "direct ms"]
+    platform_ms: Annotated[float, "through the platform ms"]
+    ratio: Annotated[float, "times"]
     fuel: int
 
 

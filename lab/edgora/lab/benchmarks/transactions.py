@@ -66,12 +66,10 @@ class NoopTransactions(WriteLoad):
         octets: int,
         txs_per_post: int = 1,
         lanes: int = 1,
-        goal_per_s: float | None = None,
     ) -> None:
         """Prepare POSTs of `txs_per_post` signed transactions of `octets` bytes, on `lanes` lanes per connection."""
         self.label = "one transaction a POST" if txs_per_post == 1 else f"{txs_per_post} transactions a POST"
         self.connections = connections
-        self.goal_per_s = goal_per_s
         self.urls = list(nodes.urls.values())
         self.expected = ExpectedReply(b'"level":"COMMITTED"', txs_per_post)
         self._nodes = nodes

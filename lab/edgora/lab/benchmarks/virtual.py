@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 import numpy as np
@@ -55,15 +55,15 @@ _CELL_M = 250
 
 
 class VirtualSpeed(msgspec.Struct, frozen=True):
-    case: str
-    servers: int
-    phones: int
-    virtual_s: int
-    tasks: int
-    missed: int
-    cpu_s: float
-    tasks_per_s: float
-    peak_mib: int
+    case: Annotated[str, "case"]
+    servers: Annotated[int, "servers"]
+    phones: Annotated[int, "phones"]
+    virtual_s: Annotated[int, "virtual s"]
+    tasks: Annotated[int, "tasks"]
+    missed: Annotated[int, "missed"]
+    cpu_s: Annotated[float, "processor s"]
+    tasks_per_s: Annotated[float, "tasks a second"]
+    peak_mib: Annotated[int, "MiB"]
     """The most memory that the process has held, in this case or an earlier one."""
     share: float | None = None
     """For one of `DECIDERS`: its rate as a share of that without a policy."""

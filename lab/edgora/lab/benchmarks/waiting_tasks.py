@@ -4,6 +4,7 @@ import time
 from collections.abc import Callable, Iterable
 from functools import partial
 from statistics import median
+from typing import Annotated
 
 import msgspec
 
@@ -83,10 +84,10 @@ class BusyMarket:
 class BlockTimes(msgspec.Struct, frozen=True):
     """The median processor time of a block."""
 
-    waiting: int
-    empty_ms: float
-    result_ms: float
-    advert_ms: float
+    waiting: Annotated[int, "waiting tasks"]
+    empty_ms: Annotated[float, "empty block, ms"]
+    result_ms: Annotated[float, "with a result, ms"]
+    advert_ms: Annotated[float, "with a changed advert, ms"]
 
 
 class QueueResult(msgspec.Struct, frozen=True):

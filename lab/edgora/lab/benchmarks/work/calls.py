@@ -13,7 +13,7 @@ from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import distributed
 import msgspec
@@ -37,7 +37,6 @@ _SCRIPT = f"def trivial(n):\n    return n + 1\n\n{SCRIPT}"
 _DEPOSIT_WEI = 10**18
 _CALIBRATION_ROUNDS = 200_000
 _DASK_WORKERS = 2
-_CALL_GOAL_MS, _RATE_GOAL, _RATE_GOAL_IN_DASKS, _SLOWDOWN_GOAL, _OVERHEAD_GOAL = 150, 2_000, 5, 3, 1.25
 
 
 class Sizes(NamedTuple):
@@ -52,13 +51,11 @@ class Sizes(NamedTuple):
 
 class Row(msgspec.Struct, kw_only=True):
     name: str
-    what: str
-    edgora: float
-    dask: float
-    goal: str
-    holds: bool
-    tasks: int
-    cpu_s: dict[str, float]
+    what: Annotated[str, "as tasks"]
+    edgora: Annotated[float, "Edgora"]
+    dask: Annotated[float, "Dask"]
+    tasks: Annotated[int, "tasks"]
+    cpu_s: Annotated[dict[str, float], "{}, processor s"]
     """The processor time of Edgora's side, by kind of process."""
 
 
@@ -108,42 +105,16 @@ def bench_calls(sizes: Sizes, progress: Console) -> CallsResult:
     call_ms, rate = [1000 * s[0] for s in (ours, dask)], [sizes.items / s[1] for s in (ours, dask)]
     slowdown = [s[2] / native_s for s in (ours, dask)]
     overhead = [ours[3] / sandbox_s, dask[3] / (item_s * -(-sizes.long_items // cores))]
+    long_map = f"a map of {sizes.long_items} items of {sizes.item_seconds:g} s"
     figures = (
-        ("call", "a trivial call, median ms", call_ms, f"{_CALL_GOAL_MS}", call_ms[0] <= _CALL_GOAL_MS),
-        (
-            "small map",
-            f"a map of {sizes.items:,} trivial items, a second",
-            rate,
-            f"{_RATE_GOAL:,}, and {_RATE_GOAL_IN_DASKS} times Dask",
-            rate[0] >= max(_RATE_GOAL, _RATE_GOAL_IN_DASKS * rate[1]),
-        ),
-        (
-            "long call",
-            f"pure Python of {native_s:.1f} s, as a multiple of CPython's time",
-            slowdown,
-            f"{_SLOWDOWN_GOAL}",
-            slowdown[0] <= _SLOWDOWN_GOAL,
-        ),
-        (
-            "long map",
-            f"a map of {sizes.long_items} items of {sizes.item_seconds:g} s, as a multiple of the bare work on {cores} cores",
-            overhead,
-            f"{_OVERHEAD_GOAL}",
-            overhead[0] <= _OVERHEAD_GOAL,
-        ),
+        ("call", "a trivial call, median ms", call_ms),
+        ("small map", f"a map of {sizes.items:,} trivial items, a second", rate),
+        ("long call", f"pure Python of {native_s:.1f} s, as a multiple of CPython's time", slowdown),
+        ("long map", f"{long_map}, as a multiple of the bare work on {cores} cores", overhead),
     )
     rows = [
-        Row(
-            name=name,
-            what=what,
-            edgora=round(we, 2),
-            dask=round(they, 2),
-            goal=goal,
-            holds=holds,
-            tasks=tasks,
-            cpu_s=cpu,
-        )
-        for (name, what, (we, they), goal, holds), (tasks, cpu) in zip(figures, costs, strict=True)
+        Row(name=name, what=what, edgora=round(we, 2), dask=round(they, 2), tasks=tasks, cpu_s=cpu)
+        for (name, what, (we, they)), (tasks, cpu) in zip(figures, costs, strict=True)
     ]
     return CallsResult(
         machine=machine, rows=rows, native_s=round(native_s, 2), sandbox_s=round(sandbox_s, 2), channels=channels

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
 from statistics import median
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 from rich.console import Console
@@ -28,13 +28,11 @@ _Trivial = Callable[[int], int]
 
 
 class ChannelRow(msgspec.Struct):
-    what: str
-    channel: float
-    plain: float
-    dask: float | None
-    ray: float | None
-    bound: str
-    holds: bool
+    what: Annotated[str, "in a channel"]
+    channel: Annotated[float, "Edgora"]
+    plain: Annotated[float, f"plain calls (a rate is of {_PLAIN_CLIENTS} clients)"]
+    dask: Annotated[float | None, "Dask"]
+    ray: Annotated[float | None, "Ray"]
 
 
 class _Figures(NamedTuple):
@@ -59,42 +57,10 @@ def channel_rows(trivial: _Trivial, calls: int, dask_ms: float, progress: Consol
     near, apart, (rate, plain_rate) = asyncio.run(on_platforms())
     ray_ms, ray_rate = on_ray(trivial, _CALLS_FOR_EACH * calls) if importlib.util.find_spec("ray") else (None, None)
     return [
-        ChannelRow(
-            "a trivial call, median ms",
-            near.call_ms,
-            near.plain_ms,
-            dask_ms,
-            ray_ms,
-            "half of Dask's",
-            near.call_ms <= dask_ms / 2,
-        ),
-        ChannelRow(
-            f"the same with {DELAY_MS} ms between servers",
-            apart.call_ms,
-            apart.plain_ms,
-            None,
-            None,
-            "2 ms more",
-            apart.call_ms <= near.call_ms + 2,
-        ),
-        ChannelRow(
-            f"calls a second: {_CHANNELS} channels, {_PLAIN_CLIENTS} plain clients",
-            rate,
-            plain_rate,
-            None,
-            ray_rate,
-            "10 times plain calls",
-            rate >= 10 * plain_rate,
-        ),
-        ChannelRow(
-            "opening with the first answer, median ms",
-            near.opening_ms,
-            near.plain_ms,
-            None,
-            None,
-            "2 plain calls",
-            near.opening_ms <= 2 * near.plain_ms,
-        ),
+        ChannelRow("a trivial call, median ms", near.call_ms, near.plain_ms, dask_ms, ray_ms),
+        ChannelRow(f"the same with {DELAY_MS} ms between servers", apart.call_ms, apart.plain_ms, None, None),
+        ChannelRow(f"calls a second: {_CHANNELS} channels", rate, plain_rate, None, ray_rate),
+        ChannelRow("opening with the first answer, median ms", near.opening_ms, near.plain_ms, None, None),
     ]
 
 

@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from pathlib import Path
 from statistics import median
+from typing import Annotated
 
 import distributed
 import msgspec
@@ -29,13 +30,13 @@ _SYSTEMS = "edgora", "unchecked", "release", "dask", "ray"
 
 class CrowdRow(msgspec.Struct):
     name: str
-    what: str
-    edgora: float | None
-    unchecked: float | None
-    """With `verify=False`. Dask and Ray check nothing either."""
-    release: float | None
-    dask: float | None
-    ray: float | None
+    what: Annotated[str, "median of three runs"]
+    edgora: Annotated[float | None, "Edgora"]
+    unchecked: Annotated[float | None, "with `verify=False`"]
+    """Dask and Ray check nothing either."""
+    release: Annotated[float | None, "release"]
+    dask: Annotated[float | None, "Dask"]
+    ray: Annotated[float | None, "Ray"]
     cpu_ms: dict[str, float]
     """Edgora's processor time for each call, by kind of process."""
 

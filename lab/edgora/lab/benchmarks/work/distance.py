@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 from rich.console import Console
@@ -66,9 +66,9 @@ class Figure(msgspec.Struct):
 
 class DistanceRow(msgspec.Struct):
     name: str
-    what: str
-    python: Figure
-    javascript: Figure | None
+    what: Annotated[str, "near one of four servers"]
+    python: Annotated[Figure, "Python"]
+    javascript: Annotated[Figure | None, "JavaScript"]
     """None if Node is not installed."""
 
 

@@ -14,7 +14,7 @@ from concurrent.futures import ProcessPoolExecutor
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, Self
+from typing import Annotated, NamedTuple, Self
 
 import msgspec
 import psutil
@@ -34,19 +34,18 @@ _BLOCK_BYTES = 2**20
 class FileRate(msgspec.Struct, kw_only=True):
     """A program reads a private file by name, twice. The second time, its client is a new one with the same journal."""
 
-    bytes: int
-    sha256sum_s: float | None
+    bytes: Annotated[int, "a file's bytes"]
+    sha256sum_s: Annotated[float | None, "`sha256sum`, s"]
     """None if that program is not installed."""
-    upload_s: float
+    upload_s: Annotated[float, "upload, s"]
     """From `run` until the server has the whole file on its disk. It includes reading and sealing the file."""
-    upload_cpu_s: dict[str, float]
+    upload_cpu_s: Annotated[dict[str, float], "the upload's processor time, {}, s"]
     """The processor time of that, in the client and in all API processes."""
-    first_s: float
+    first_s: Annotated[float, "upload and run, s"]
     """From `run` to the result."""
-    again_s: float
-    again_uploaded: int
-    """The bytes that the second run sent."""
-    memory_growth_mb: dict[str, float]
+    again_s: Annotated[float, "second run, s"]
+    again_uploaded: Annotated[int, "bytes that the second run sent"]
+    memory_growth_mb: Annotated[dict[str, float], "more memory, {}, MB"]
     """By kind of process: the most that one's resident memory rose during both runs. A sandbox counts from 0."""
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 from unittest import mock
 
 import msgspec
@@ -35,20 +35,16 @@ SENTENCE = Path(__file__).with_name("sentence.ogg")
 _MESSAGES = [{"role": "user", "content": "Why is the sky blue?"}]
 _TOKENS = 48
 _TOPICS = "rain", "snow", "wind", "fog", "thunder", "tides", "rainbows", "seasons", "earthquakes", "eclipses"
-_TURN_TOKENS, _TURN_ROUNDS, _MOST_OF_UNCACHED = 64, 3, 0.25
+_TURN_TOKENS, _TURN_ROUNDS = 64, 3
 _DEPOSIT_WEI = 10**18
 _CLASSES_S = 300
-_LEAST_RATE, _MOST_LATER_MS, _MOST_SPEECH = 0.9, 30, 1.15
 
 
 class GenerationRow(msgspec.Struct):
-    model: str
-    what: str
-    alone: float
-    """Like `edgora`, it is a median."""
-    edgora: float
-    goal: float
-    holds: bool
+    model: Annotated[str, "model"]
+    what: Annotated[str, "median"]
+    alone: Annotated[float, "onnxruntime-genai"]
+    edgora: Annotated[float, "Edgora"]
 
 
 class _Timing(NamedTuple):
@@ -95,25 +91,19 @@ def _rows(urls: list[str], folder: ModelFolder, calls: int) -> list[GenerationRo
         )
         heard_alone, heard = _medians((listener.transcribe(wav), transcribed()) for _ in turns)
         tenth = _tenth_turn(urls, edge, talker, min(calls, _TURN_ROUNDS))
-    rate, first_ms, ms = _LEAST_RATE * alone.rate, alone.first_ms + _MOST_LATER_MS, _MOST_SPEECH * heard_alone.ms
     rows = (
-        (chat.name, "tokens a second", alone.rate, ours.rate, rate, ours.rate >= rate),
-        (chat.name, "first token, ms", alone.first_ms, ours.first_ms, first_ms, ours.first_ms <= first_ms),
+        (chat.name, "tokens a second", alone.rate, ours.rate),
+        (chat.name, "first token, ms", alone.first_ms, ours.first_ms),
         (chat.name, *tenth),
-        (speech.name, f"{recording.seconds:.0f} s of speech, ms", heard_alone.ms, heard.ms, ms, heard.ms <= ms),
+        (speech.name, f"{recording.seconds:.0f} s of speech, ms", heard_alone.ms, heard.ms),
     )
-    return [
-        GenerationRow(name, what, round(a, 1), round(b, 1), round(goal, 1), holds)
-        for name, what, a, b, goal, holds in rows
-    ]
+    return [GenerationRow(name, what, round(a, 1), round(b, 1)) for name, what, a, b in rows]
 
 
-def _tenth_turn(
-    urls: list[str], edge: Client, talker: "_Library", rounds: int
-) -> tuple[str, float, float, float, bool]:
+def _tenth_turn(urls: list[str], edge: Client, talker: "_Library", rounds: int) -> tuple[str, float, float]:
     """Return the row of a conversation's tenth turn, which the library reads whole.
 
-    The goal is a quarter of the time that the same request takes for a new account, which has no cache.
+    A new account, which has no cache, must get the same text.
     """
     messages: list[dict[str, str]] = []
     for topic in _TOPICS:
@@ -130,11 +120,10 @@ def _tenth_turn(
             anew = _timed(stranger.chat_stream(messages, max_tokens=8, temperature=0))
         if kept.text != anew.text:
             raise Broken(f"a server wrote {kept.text!r} with its cache, and {anew.text!r} without")
-        times.append((_timed(islice(talker.chat(messages), 8)).first_ms, kept.first_ms, anew.first_ms))
+        times.append((_timed(islice(talker.chat(messages), 8)).first_ms, kept.first_ms))
     assert stream.reply is not None
-    alone_ms, kept_ms, anew_ms = map(median, zip(*times, strict=True))
-    what, goal_ms = f"first token of a tenth turn ({stream.reply.prompt_tokens} read), ms", _MOST_OF_UNCACHED * anew_ms
-    return what, alone_ms, kept_ms, goal_ms, kept_ms <= goal_ms
+    alone_ms, kept_ms = map(median, zip(*times, strict=True))
+    return f"first token of a tenth turn ({stream.reply.prompt_tokens} read), ms", alone_ms, kept_ms
 
 
 def _await_models(edge: Client) -> None:

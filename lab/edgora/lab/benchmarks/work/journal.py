@@ -12,6 +12,7 @@ from contextlib import closing
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
+from typing import Annotated
 
 import msgspec
 from rich.console import Console
@@ -25,10 +26,10 @@ from edgora.lab.wallets import new_wallets
 class JournalCosts(msgspec.Struct):
     """Medians of the client's processor time."""
 
-    tasks: int
-    start_ms: float
-    first_call_ms: float
-    next_call_ms: float
+    tasks: Annotated[int, "ended tasks"]
+    start_ms: Annotated[float, "start"]
+    first_call_ms: Annotated[float, "first call"]
+    next_call_ms: Annotated[float, "next call"]
 
 
 class JournalResult(msgspec.Struct):

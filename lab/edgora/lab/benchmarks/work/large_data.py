@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import joblib
 import msgspec
@@ -54,12 +54,10 @@ class DataSizes(NamedTuple):
 
 
 class DataRow(msgspec.Struct):
-    what: str
-    edgora: float
-    release: float | None
-    joblib: float | None
-    must: float | None
-    goal: float | None
+    what: Annotated[str, "median"]
+    edgora: Annotated[float, "Edgora"]
+    release: Annotated[float | None, "release"]
+    joblib: Annotated[float | None, "joblib"]
 
 
 def bench_data(sizes: DataSizes, runs: int, release: Path | None, progress: Console) -> list[DataRow]:
@@ -85,17 +83,9 @@ def bench_data(sizes: DataSizes, runs: int, release: Path | None, progress: Cons
     medians: dict[str, list[Any]] = {name: list(map(median, zip(*rows, strict=True))) for name, rows in found.items()}
     echo, memory, search = zip(medians["edgora"], medians.get("release", [None] * 3), strict=True)
     return [
-        DataRow(f"{sizes.echo_mb} MB there and back, s", *echo, joblib_s, echo[1] and 0.6 * echo[1], 2 * joblib_s),
-        DataRow(
-            f"the client's added memory for an argument of {sizes.argument_mb} MB, MB",
-            *memory,
-            None,
-            1.5 * sizes.argument_mb,
-            None,
-        ),
-        DataRow(
-            f"the client's processor time for a search of {home_s:.1f} s at home, s", *search, None, None, home_s / 10
-        ),
+        DataRow(f"{sizes.echo_mb} MB there and back, s", *echo, joblib_s),
+        DataRow(f"the client's added memory for an argument of {sizes.argument_mb} MB, MB", *memory, None),
+        DataRow(f"the client's processor time for a search of {home_s:.1f} s at home, s", *search, None),
     ]
 
 

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 from rich.console import Console
@@ -42,15 +42,13 @@ class LayoutSizes(NamedTuple):
 
 
 class LayoutRow(msgspec.Struct):
-    layout: str
-    users: int
-    median_ms: float
-    least_ms: int
-    """What the messages alone take."""
-    per_s: float
-    blocks: float
-    """For each call."""
-    consensus_ms: float
+    layout: Annotated[str, "servers"]
+    users: Annotated[int, "users"]
+    median_ms: Annotated[float, "median ms"]
+    least_ms: Annotated[int, "the messages alone, ms"]
+    per_s: Annotated[float, "calls a second"]
+    blocks: Annotated[float, "blocks a call"]
+    consensus_ms: Annotated[float, "one consensus process, ms"]
     """The processor time of one consensus process for each call."""
 
 

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
 
@@ -34,23 +34,22 @@ _Work = Callable[[float], float]
 
 
 class LimitRow(msgspec.Struct):
-    what: str
-    edgora: float
-    release: float | None
-    bound: float
+    what: Annotated[str, "at a function's first use"]
+    edgora: Annotated[float, "Edgora"]
+    release: Annotated[float | None, "release"]
 
 
 def bench_limits(release: Path | None) -> list[LimitRow]:
     """`release` is the Python of an environment that has another release of Edgora."""
     ours, theirs = _figures_of(sys.executable), _figures_of(str(release.absolute())) if release else {}
     rows = {
-        "calls": ("seconds billed for native calls of 9, 0.01 and 3 s", 18),
-        "map": ("a native map of 30 s whose items differ a hundredfold: billed over used", 1.5),
-        "beside map": ("items of another's map that start while a call waits", ours["seats"]),
-        "beside flood": ("calls of another's flood that start while a call waits", ours["seats"]),
-        "first calls": ("a new client's first 200 calls at once, as a multiple of one call's time", 40),
+        "calls": "seconds billed for native calls of 9, 0.01 and 3 s",
+        "map": "a native map of 30 s whose items differ a hundredfold: billed over used",
+        "beside map": "items of another's map that start while a call waits",
+        "beside flood": "calls of another's flood that start while a call waits",
+        "first calls": "a new client's first 200 calls at once, as a multiple of one call's time",
     }
-    return [LimitRow(what, ours[name], theirs.get(name), bound) for name, (what, bound) in rows.items()]
+    return [LimitRow(what, ours[name], theirs.get(name)) for name, what in rows.items()]
 
 
 def _figures_of(python: str) -> dict[str, float]:
@@ -124,7 +123,6 @@ async def _measure(urls: list[str], trivial: Callable[[int], int], work: _Work) 
         await asyncio.gather(edge.call(trivial, 0), edge.limited(runtime="native").call(trivial, 0))  # servers are up
         seats = sum(-(-s.advert.terms.cores // 1000) for s in await edge.servers() if s.advert and s.advert.terms)
     return {
-        "seats": seats,
         "first calls": median([await _first_calls(urls, trivial) for _ in range(3)]),
         "calls": await _three_calls(urls, work),
         "map": await _uneven_map(urls, work),

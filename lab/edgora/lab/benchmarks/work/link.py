@@ -11,7 +11,7 @@ from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -51,11 +51,9 @@ class LinkSizes(NamedTuple):
 
 class LinkRow(msgspec.Struct):
     name: str
-    what: str
-    edgora: float
-    http: float
-    must: float | None
-    goal: float
+    what: Annotated[str, "over a slow link"]
+    edgora: Annotated[float, "Edgora"]
+    http: Annotated[float, "plain HTTP"]
 
 
 class _Cost(NamedTuple):
@@ -81,12 +79,12 @@ def bench_link(sizes: LinkSizes, progress: Console) -> list[LinkRow]:
     upload = f"{upload_mb:g} MB across an outage of {sizes.outage_s:g} s, MB up"
     frame = f"a channel's call of 30 kB, as a multiple of plain HTTP's {1000 * frame_s:.0f} ms"
     return [
-        LinkRow("warm bytes", "a warm `x + 1`, kB up", *both("warm", "up_bytes", 1e3), 10, 3),
-        LinkRow("warm requests", "its requests", *both("warm", "requests", 1), 3, 1),
-        LinkRow("argument", "an argument of 200 kB, kB up", *both("photo", "up_bytes", 1e3), 300, 210),
-        LinkRow("outage", upload, *both("upload", "up_bytes", 1e6), 1.3 * upload_mb, 1.04 * upload_mb),
-        LinkRow("first call", "a new client's first call, kB down", *both("first", "down_bytes", 1e3), None, 40),
-        LinkRow("channel", frame, *both("frame", "seconds", frame_s), None, 1.1),
+        LinkRow("warm bytes", "a warm `x + 1`, kB up", *both("warm", "up_bytes", 1e3)),
+        LinkRow("warm requests", "its requests", *both("warm", "requests", 1)),
+        LinkRow("argument", "an argument of 200 kB, kB up", *both("photo", "up_bytes", 1e3)),
+        LinkRow("outage", upload, *both("upload", "up_bytes", 1e6)),
+        LinkRow("first call", "a new client's first call, kB down", *both("first", "down_bytes", 1e3)),
+        LinkRow("channel", frame, *both("frame", "seconds", frame_s)),
     ]
 
 

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import httpx2
 import msgspec
@@ -46,14 +46,7 @@ _MOST_WARM_UPS = 15
 """Verified runs, until every server has computed one. The auditor of each is drawn."""
 _TOLERANCE = 1e-4
 _CLASSES_S = 120
-_GOALS: Mapping[tuple[Purpose, Where], tuple[float, int]] = {
-    ("embed", "native"): (1.2, 120),
-    ("classify", "native"): (1.2, 120),
-    ("embed", "sandbox"): (5, 150),
-    ("classify", "sandbox"): (5.5, 150),
-}
-"""So many times onnxruntime on one thread, plus so many ms."""
-_BULK_GOAL = 1.4
+_PURPOSES: tuple[Purpose, ...] = ("embed", "classify")
 _WORDS = (
     "the a of to and in that with for on city phone server photo model answer river morning people question window "
     "engineer carries measures remembers builds quickly rarely green distant unpredictable photosynthesis Tuesday"
@@ -70,37 +63,31 @@ LINKS = (Link("weak", 1, 80), Link("4G", 10, 40), Link("Wi-Fi", 100, 5))
 
 
 class Row(msgspec.Struct, kw_only=True):
-    model: str
-    runtime: Where
-    alone_ms: float
+    model: Annotated[str, "median ms"]
+    runtime: Annotated[Where, "runtime"]
+    alone_ms: Annotated[float, "onnxruntime"]
     """onnxruntime on one thread. Like `ms`, it is a median."""
-    ms: float
-    goal_ms: float
-    holds: bool
+    ms: Annotated[float, "task"]
     difference: float
     """The largest from onnxruntime's outputs."""
-    requests: float
-    sent_bytes: int
-    pays_from: dict[str, float]
+    requests: Annotated[float, "requests"]
+    sent_bytes: Annotated[int, "bytes sent"]
+    pays_from: Annotated[dict[str, float], "{}"]
     """For each of LINKS: a device gains if it is so many times slower than `alone_ms`. It is computed, not measured."""
-    cpu_ms: dict[str, float]
+    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
     """For each call, by kind of process, with the audits that fell into the row."""
-    channel_ms: float = 0
-    channel_holds: bool | None = None
-    """For an installed model: whether a channel takes at most 1.1 times `alone_ms`, plus 10 ms."""
+    channel_ms: Annotated[float, "channel"] = 0
 
 
 class Bulk(msgspec.Struct, kw_only=True):
-    sentences: int
+    sentences: Annotated[int, "sentences to `embed`"]
     tokens: int
-    cores: int
-    alone_s: float
+    cores: Annotated[int, "cores"]
+    alone_s: Annotated[float, "onnxruntime, s"]
     """Tokenizer and onnxruntime on the same batches, with one session for each core."""
-    seconds: float
-    goal_s: float
-    holds: bool
+    seconds: Annotated[float, "Edgora, s"]
     tasks: int
-    cpu_ms: dict[str, float]
+    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
 
 
 class ModelsResult(msgspec.Struct, kw_only=True):
@@ -114,7 +101,7 @@ def bench_models(calls: int, sentences: int, progress: Console) -> ModelsResult:
     machine = Machine.measure()
     install_with_progress(ONNX, progress)
     with tempfile.TemporaryDirectory(prefix="edgora-bench-") as name:
-        for task in ("embed", "classify"):
+        for task in _PURPOSES:
             install_model(task, ModelFolder(Path(name, "models")), progress)
         rows, bulk = asyncio.run(_on_platform(calls, sentences, Path(name), progress))
     return ModelsResult(machine=machine, rows=rows, bulk=bulk)
@@ -125,10 +112,10 @@ async def _on_platform(calls: int, sentences: int, folder: Path, progress: Conso
         with _user(nodes, folder) as user:
             user.await_classes(2)
             progress.print("natively")
-            rows = [user.row(task, where, calls) for task, where in _GOALS if where == "native"]
+            rows = [user.row(task, "native", calls) for task in _PURPOSES]
             bulk = user.bulk(sentences)
             progress.print("in the sandbox")
-            return rows + [user.row(task, where, calls) for task, where in _GOALS if where == "sandbox"], bulk
+            return rows + [user.row(task, "sandbox", calls) for task in _PURPOSES], bulk
 
     progress.print("starting a platform")
     settings = {"EDGORA_OWN_MODELS_DIR": str(folder / "models"), "EDGORA_RUNTIMES": ONNX}
@@ -195,15 +182,12 @@ class _User(NamedTuple):
         before, requests = self._cpu_ms(), len(self.sent)
         ms = 1000 * median(_seconds(model.run, inputs) for _ in range(calls))
         cpu_ms, sent = self._cpu_ms(before, calls), self.sent[requests:]
-        factor, added_ms = _GOALS[task, where]
-        goal_ms, trips, size = factor * alone_ms + added_ms, len(sent) / calls, sum(sent) // calls
+        trips, size = len(sent) / calls, sum(sent) // calls
         return Row(
             model=ready.card.title + (f", {_TOKENS} tokens" if task == "embed" else ""),
             runtime=where,
             alone_ms=round(alone_ms, 1),
             ms=round(ms, 1),
-            goal_ms=round(goal_ms, 1),
-            holds=ms <= goal_ms,
             difference=difference,
             requests=round(trips, 1),
             sent_bytes=size,
@@ -213,7 +197,6 @@ class _User(NamedTuple):
             },
             cpu_ms=cpu_ms,
             channel_ms=round(channel_ms, 1),
-            channel_holds=channel_ms <= 1.1 * alone_ms + 10 if where == "native" else None,
         )
 
     def bulk(self, count: int) -> Bulk:
@@ -237,8 +220,6 @@ class _User(NamedTuple):
             cores=cores,
             alone_s=round(alone_s, 2),
             seconds=round(seconds, 2),
-            goal_s=round(_BULK_GOAL * alone_s, 2),
-            holds=seconds <= _BULK_GOAL * alone_s,
             tasks=len(self.edge.journal.tasks()) - tasks,
             cpu_ms=cpu_ms,
         )

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from pathlib import Path
 from statistics import fmean, median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import msgspec
 from rich.console import Console
@@ -39,14 +39,14 @@ _FRAME_S, _PICTURES = 0.4, 16
 
 
 class OffloadRow(msgspec.Struct):
-    link: str
-    here_ms: int
-    away_ms: int
-    offload_ms: int
-    ratio: float
+    link: Annotated[str, "mean latency in ms"]
+    here_ms: Annotated[int, "always here"]
+    away_ms: Annotated[int, "always away"]
+    offload_ms: Annotated[int, "`offload`"]
+    ratio: Annotated[float, "over the best choice"]
     """On a steady link, over the better of the two means. On a commute, over the best choice in hindsight."""
-    within_ms: int
-    late_percent: float
+    within_ms: Annotated[int, "with `within`"]
+    late_percent: Annotated[float, "late, %"]
 
 
 class _Frame(NamedTuple):

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 from urllib.parse import urlsplit
 
 import msgspec
@@ -49,16 +49,16 @@ class OverloadSizes(NamedTuple):
 class OverloadRow(msgspec.Struct):
     """One task under one load. `load` and `goodput` are multiples of the capacity."""
 
-    task: str
-    capacity_per_s: float
-    patience_s: float
-    load: float
-    sent: int
-    answered: int
-    refused: int
-    goodput: float
+    task: Annotated[str, "task"]
+    capacity_per_s: Annotated[float, "capacity, a second"]
+    patience_s: Annotated[float, "patience, s"]
+    load: Annotated[float, "load"]
+    sent: Annotated[int, "sent"]
+    answered: Annotated[int, "answered in time"]
+    refused: Annotated[int, "refused"]
+    goodput: Annotated[float, "goodput"]
     """Over the time from the first request until the last caller has ended."""
-    gateway_mib: int
+    gateway_mib: Annotated[int, "gateway, MiB"]
     """The gateway's resident memory, some seconds after the load."""
 
 

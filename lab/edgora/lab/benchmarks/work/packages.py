@@ -13,7 +13,7 @@ from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from statistics import median
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 import distributed
 import joblib
@@ -60,17 +60,15 @@ def product(size, threads):
         return float((matrix @ matrix).trace())
 """
 _WORKERS, _REPEATS, _CALIBRATION_ROUNDS = 2, 3, 100
-_CALL_GOAL, _MAP_GOAL, _ARRAY_GOAL_S, _IMPORT_GOAL_S = 1.15, 1.2, 3, 0.1
-_TWO_CORES_GOAL, _MATRIX_SIDE_PER_MB = 0.65, 45
+_MATRIX_SIDE_PER_MB = 45
 _Map = Callable[[Any, Sequence[Any]], Iterable[Any]]
 
 
 class PackageRow(msgspec.Struct):
-    what: str
-    edgora_s: float
-    joblib_s: float
-    dask_s: float
-    goal_s: float | None
+    what: Annotated[str, "median seconds"]
+    edgora_s: Annotated[float, "Edgora"]
+    joblib_s: Annotated[float, "joblib"]
+    dask_s: Annotated[float, "Dask"]
 
 
 class _Case(NamedTuple):
@@ -94,8 +92,8 @@ def bench_packages(
         home_s, (value,) = sorted(_timed(map, algebra, [rounds]) for _ in range(_REPEATS))[_REPEATS // 2]
         works = {
             "trivial": _Case("a trivial call", defined["trivial"], [1], 2, calls),
-            "sympy": _Case("the same with sympy", defined["symbolic"], [1], 2, calls),
-            "native": _Case("the same with numpy", defined["echo"], [1], 1, calls),
+            "sympy": _Case("a trivial call with sympy", defined["symbolic"], [1], 2, calls),
+            "native": _Case("a trivial call with numpy", defined["echo"], [1], 1, calls),
             "call": _Case(f"numpy of {home_s:.2f} s at home", algebra, [rounds], value, _REPEATS),
             "map": _Case(
                 f"a map of {items} items of {item_seconds:g} s of numpy",
@@ -126,14 +124,7 @@ def bench_packages(
         }
         with distributed.Client(**settings) as cluster:  # type: ignore[no-untyped-call]  # Dask has few types
             dask = _measure(works, lambda case, given: cluster.gather(cluster.map(case.function, given, pure=False)))
-    goals = {
-        "sympy": round(ours["trivial"] + _IMPORT_GOAL_S, 3),
-        "call": round(_CALL_GOAL * home_s + ours["trivial"], 3),
-        "map": round(_MAP_GOAL * jobs["map"], 3),
-        "array": _ARRAY_GOAL_S,
-        "two cores": round(_TWO_CORES_GOAL * ours.get("one core", 0), 3),
-    }
-    return [PackageRow(work.what, ours[name], jobs[name], dask[name], goals.get(name)) for name, work in works.items()]
+    return [PackageRow(work.what, ours[name], jobs[name], dask[name]) for name, work in works.items()]
 
 
 def _products(product: Callable[..., float], side: int) -> dict[str, _Case]:

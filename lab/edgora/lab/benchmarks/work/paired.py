@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from math import exp, log
 from pathlib import Path
 from statistics import fmean, median, stdev
+from typing import Annotated
 
 import msgspec
 from rich.console import Console
@@ -21,12 +22,12 @@ from edgora.wire.errors import Broken
 
 
 class PairedRow(msgspec.Struct):
-    what: str
-    edgora: float
-    release: float
-    ratio: float
+    what: Annotated[str, "median"]
+    edgora: Annotated[float, "Edgora"]
+    release: Annotated[float, "release"]
+    ratio: Annotated[float, "ratio"]
     """The geometric mean over the pairs of turns."""
-    error: float
+    error: Annotated[float, "±"]
     """Twice its standard error."""
 
 

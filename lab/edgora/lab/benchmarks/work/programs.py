@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 from rich.console import Console
@@ -55,18 +55,18 @@ _POLL_S = 0.1
 class ProgramTimes(msgspec.Struct, kw_only=True):
     """The seconds that one program takes."""
 
-    program: str
-    fuel: int
-    native_s: float
-    sandbox_s: float
+    program: Annotated[str, "seconds"]
+    fuel: Annotated[int, "fuel"]
+    native_s: Annotated[float, "native"]
+    sandbox_s: Annotated[float, "sandbox alone"]
     """In the sandbox alone, compiled already."""
-    first_s: float
+    first_s: Annotated[float, "first run"]
     """From `run` to the result, for a module that neither the client nor any server knows."""
-    attempts: int
+    attempts: Annotated[int, "attempts of the first run"]
     """How many attempts that first run took to find its limits."""
-    again_s: float
+    again_s: Annotated[float, "second run"]
     """The same once more, when its needs are known."""
-    quoted_s: float | None
+    quoted_s: Annotated[float | None, "quote of the second run, s"]
     """What `plan` expected of that second run."""
 
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field
 from itertools import count, groupby
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import httpx2
 import msgspec
@@ -56,16 +56,16 @@ class RestSizes(NamedTuple):
 class RestRow(msgspec.Struct):
     """The figures of one system under one load."""
 
-    system: str
-    what: str
+    system: Annotated[str, "system"]
+    what: Annotated[str, "a request"]
     requests: int
-    median_ms: float
-    p99_ms: float | None
+    median_ms: Annotated[float, "median ms"]
+    p99_ms: Annotated[float | None, "99th percentile"]
     """None for fewer than 100 requests."""
-    per_s: float | None
-    cpu_ms: float
+    per_s: Annotated[float | None, "a second"]
+    cpu_ms: Annotated[float, "processor ms"]
     """For each request, over all processes but the callers'."""
-    blocks: float | None
+    blocks: Annotated[float | None, "blocks"]
 
 
 class _Server(NamedTuple):
