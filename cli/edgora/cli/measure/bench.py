@@ -164,7 +164,8 @@ def bench_ledger(
         result,
         table(result.rates, "what per_s half_p99_ms", title=f"{result.runs} runs of {result.seconds:g} s"),
         DETAILS,
-        table(result.rates, "what half_p50_ms cpu_ms checks"),
+        table(result.rates, "what half_p50_ms"),
+        table(result.rates, "what cpu_ms checks", first="processor ms each"),
         *_cause_tables(result.causes),
     )
 

@@ -144,7 +144,8 @@ def _calls(sizes: Sizes, part: str, *, quick: bool) -> CommandResult:
         *tables,
         DETAILS,
         table(result.channels),
-        table(result.rows),
+        table(result.rows[:1], "what edgora dask"),
+        table(result.rows, "what tasks cpu_s", first="Edgora's processor seconds"),
         *details,
     )
 

@@ -72,8 +72,9 @@ def bench_models(
         table(result.rows, "model runtime pays_from", first=gain, title=links),
         *tables,
         DETAILS,
-        table(result.rows, "model runtime requests sent_bytes cpu_ms", first="a task"),
-        table([result.bulk], "sentences cores cpu_ms"),
+        table(result.rows, "model runtime requests sent_bytes", first="a task"),
+        table(result.rows, "model runtime cpu_ms", first="processor ms"),
+        table([result.bulk], "sentences cores cpu_ms", title="processor ms"),
     )
 
 

@@ -56,7 +56,7 @@ class WriteRates(msgspec.Struct, kw_only=True):
     half_p50_ms: Annotated[float, "median at half the rate, ms"]
     """The median latency in an open loop at half of `per_s`, from a POST's scheduled time to its reply."""
     half_p99_ms: Annotated[float, "p99 at half that rate, ms"]
-    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
+    cpu_ms: Annotated[dict[str, float], "{}"]
     """CPU milliseconds per write in the closed loop, by part of the service. `generator` is this process."""
     checks: Annotated[float, "in signature checks"]
     """The service's CPU time per write, divided by that of one signature check, so that CPU speed cancels out."""

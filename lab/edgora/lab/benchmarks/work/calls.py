@@ -55,7 +55,7 @@ class Row(msgspec.Struct, kw_only=True):
     edgora: Annotated[float, "Edgora"]
     dask: Annotated[float, "Dask"]
     tasks: Annotated[int, "tasks"]
-    cpu_s: Annotated[dict[str, float], "{}, processor s"]
+    cpu_s: Annotated[dict[str, float], "{}"]
     """The processor time of Edgora's side, by kind of process."""
 
 

@@ -74,7 +74,7 @@ class Row(msgspec.Struct, kw_only=True):
     sent_bytes: Annotated[int, "bytes sent"]
     pays_from: Annotated[dict[str, float], "{}"]
     """For each of LINKS: a device gains if it is so many times slower than `alone_ms`. It is computed, not measured."""
-    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
+    cpu_ms: Annotated[dict[str, float], "{}"]
     """For each call, by kind of process, with the audits that fell into the row."""
     channel_ms: Annotated[float, "channel"] = 0
 
@@ -87,7 +87,7 @@ class Bulk(msgspec.Struct, kw_only=True):
     """Tokenizer and onnxruntime on the same batches, with one session for each core."""
     seconds: Annotated[float, "Edgora, s"]
     tasks: int
-    cpu_ms: Annotated[dict[str, float], "{}, processor ms"]
+    cpu_ms: Annotated[dict[str, float], "{}"]
 
 
 class ModelsResult(msgspec.Struct, kw_only=True):
