@@ -87,7 +87,7 @@ RESULTS = {
     "recovery": {"recovery.bench_recovery": lambda: row("recovery.RecoveryResult")},
     "virtual": {
         "virtual.bench_virtual": lambda: row("virtual.VirtualSpeed", share=None),
-        "virtual.bench_deciders": lambda: [row("virtual.VirtualSpeed", servers=1_000, phones=10_000)],
+        "virtual.bench_deciders": lambda: iter([row("virtual.VirtualSpeed", servers=1_000, phones=10_000)]),
     },
     "solvers": {
         "edgora.allocator.goals.comparison.compare_solvers": lambda: [

@@ -124,7 +124,7 @@ def bench_virtual(
         with progress.status(f"running the case {case}"):
             results.append(measure(case))
     with progress.status("comparing policies"):
-        deciders = bench_deciders()
+        deciders = list(bench_deciders())
     city = f"{deciders[0].servers:,} servers, {deciders[0].phones:,} phones"
     shares = [(row.case, row.tasks_per_s, row.share and 100 * row.share) for row in deciders]
     return CommandResult(
