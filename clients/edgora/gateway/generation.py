@@ -12,7 +12,7 @@ from typing import Annotated, Any
 from fastapi import APIRouter, Query, Request, Response
 from pydantic import ConfigDict
 
-from edgora.client import ChatReply
+from edgora.client import AsyncClient, ChatReply
 from edgora.gateway.answers import ACCEPTED, answer
 from edgora.gateway.document import EVENTS
 from edgora.gateway.fields import IGNORED_HEADER, listed, mended_json
@@ -73,13 +73,16 @@ async def generating_names(jobs: Jobs) -> list[str]:
     return list(dict.fromkeys(name for model in models for name in (model.skill, model.name)))
 
 
-def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
-    routes, edge = APIRouter(prefix="/v1", tags=["OpenAI"], responses=_ANSWERS), jobs.client
-    loaded_s = time.monotonic() + _LOADING_S * is_play
+class _Planner:
+    """Turns requests for chat and speech into the plans of their jobs."""
 
-    async def generated[T](use: ChannelUse, ask: Callable[[], Awaitable[T]]) -> T:
+    def __init__(self, edge: AsyncClient, *, is_play: bool) -> None:
+        self._edge = edge
+        self._loaded_s = time.monotonic() + _LOADING_S * is_play
+
+    async def _generated[T](self, use: ChannelUse, ask: Callable[[], Awaitable[T]]) -> T:
         async def once_loaded() -> T:
-            while time.monotonic() < loaded_s:
+            while time.monotonic() < self._loaded_s:
                 try:
                     return await ask()
                 except NoRuntime:
@@ -90,31 +93,31 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
         with use.sending():  # packs outlive the request that has led to them, and must not get on its bill
             return await asyncio.create_task(once_loaded(), context=Context())
 
-    async def most_gas(use: ChannelUse) -> int:
-        trust = edge.session.trust
-        return await edge.max_settling(list(use.costs)) if trust and trust.genesis.market.gas_price else 0
+    async def _most_gas(self, use: ChannelUse) -> int:
+        trust = self._edge.session.trust
+        return await self._edge.max_settling(list(use.costs)) if trust and trust.genesis.market.gas_price else 0
 
-    async def plan_chat(request: JobRequest) -> JobPlan:
+    async def plan_chat(self, request: JobRequest) -> JobPlan:
         protocol = _PROTOCOLS[request.route](await asyncio.to_thread(_read_object, request.parts[0].path))
         options = protocol.asked.keywords() | _GenerationLimits.model_validate(request.options).keywords()
 
         async def ask(job: GatewayJob) -> ChatReply:
             on_cost = job.output.in_channel.add_cost
             if not protocol.asked.stream:
-                return await edge.chat(on_cost=on_cost, **options)
-            async for text in (stream := edge.chat_stream(on_cost=on_cost, **options)):
+                return await self._edge.chat(on_cost=on_cost, **options)
+            async for text in (stream := self._edge.chat_stream(on_cost=on_cost, **options)):
                 job.send(b"".join(protocol.text_events(text)))
             assert stream.reply is not None
             return stream.reply
 
-        async def run(_: Jobs, output: Output) -> None:
+        async def run(jobs: Jobs, output: Output) -> None:
             try:
-                reply = await generated(output.in_channel, partial(ask, jobs.current()))
+                reply = await self._generated(output.in_channel, partial(ask, jobs.current()))
             except Refused as error:
                 error.field = protocol.field_names.get((error.field or "").partition("[")[0], error.field)
                 raise
             output.in_channel = ChannelUse(reply.channel, Counter({reply.task: reply.cost}))
-            protocol.most_gas = await most_gas(output.in_channel)
+            protocol.most_gas = await self._most_gas(output.in_channel)
             if ignored := protocol.ignored(reply):
                 output.headers[IGNORED_HEADER] = listed(ignored)
             keep_json(output, protocol.document(reply))
@@ -123,45 +126,52 @@ def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
 
         return JobPlan(run, 0, lambda problem: protocol.error_event(openai_error(problem)))
 
-    async def plan_transcription(request: JobRequest) -> JobPlan:
+    async def plan_transcription(self, request: JobRequest) -> JobPlan:
         asked, file = read_form(request.fields), request.parts[0].path
         options = asked.keywords() | _GenerationLimits.model_validate(request.options).keywords()
 
         async def run(_: Jobs, output: Output) -> None:
             use = output.in_channel
-            heard = await generated(use, lambda: edge.transcribe(file, on_cost=use.add_cost, **options))
+            heard = await self._generated(use, lambda: self._edge.transcribe(file, on_cost=use.add_cost, **options))
             if heard.segments:  # the ledger rounds each task's cost up
                 use.add_cost(heard.segments[-1].task, heard.cost - use.costs.total())
             use.channel = heard.channel
-            keep_transcription(output, heard, asked.response_format, await most_gas(use))
+            keep_transcription(output, heard, asked.response_format, await self._most_gas(use))
 
         return JobPlan(run, 0)
 
-    jobs.planners |= {**dict.fromkeys(_PROTOCOLS, plan_chat), "transcriptions": plan_transcription}
 
-    async def chat(route: str, request: Request, limits: _GenerationLimits, preferred: Preferences) -> Response:
-        async def receive(body: Folder) -> JobRequest:
-            part = Part("", "", await body.receive(request, _MAX_CHAT_BYTES))
-            return JobRequest.of(route, "chat", request, limits, body, [part])
+async def _answer_chat(
+    jobs: Jobs, route: str, request: Request, limits: _GenerationLimits, preferred: Preferences
+) -> Response:
+    async def receive(body: Folder) -> JobRequest:
+        part = Part("", "", await body.receive(request, _MAX_CHAT_BYTES))
+        return JobRequest.of(route, "chat", request, limits, body, [part])
 
-        return await answer(request, jobs, receive, preferred)
+    return await answer(request, jobs, receive, preferred)
+
+
+def router(jobs: Jobs, *, is_play: bool) -> APIRouter:
+    routes = APIRouter(prefix="/v1", tags=["OpenAI"], responses=_ANSWERS)
+    planner = _Planner(jobs.client, is_play=is_play)
+    jobs.planners |= {**dict.fromkeys(_PROTOCOLS, planner.plan_chat), "transcriptions": planner.plan_transcription}
 
     @routes.post("/chat/completions", openapi_extra=_example(messages=[{"role": "user", "content": _QUESTION}]))
     async def create_chat_completion(
         request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders
     ) -> Response:
         """A language model's answer to `messages`. With `stream`, it comes as it is made."""
-        return await chat("chat", request, limits, preferred)
+        return await _answer_chat(jobs, "chat", request, limits, preferred)
 
     @routes.post("/responses", openapi_extra=_example(input=_QUESTION))
     async def create_response(request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders) -> Response:
         """A language model's answer to `input`, which has the whole conversation."""
-        return await chat("responses", request, limits, preferred)
+        return await _answer_chat(jobs, "responses", request, limits, preferred)
 
     @routes.post("/completions", openapi_extra=_example(prompt=_QUESTION))
     async def create_completion(request: Request, limits: _LimitsInUrl, preferred: PreferencesFromHeaders) -> Response:
         """A language model's answer to `prompt`, which it reads as a user's message."""
-        return await chat("completions", request, limits, preferred)
+        return await _answer_chat(jobs, "completions", request, limits, preferred)
 
     @routes.post("/audio/translations", include_in_schema=False)
     async def refuse_translation() -> Response:

@@ -9,8 +9,8 @@ from fastapi import FastAPI
 from edgora.node.api.app import build_app, prepare_schemas
 from edgora.node.api.middleware.ingress import RateLimits
 from edgora.node.api.middleware.uploaders import UploadAuthenticator
-from edgora.node.api.routes import bulk as bulk_routes
 from edgora.node.api.routes import (
+    bulk,
     channels,
     contract,
     events,
@@ -28,7 +28,9 @@ from edgora.node.api.routes import (
 from edgora.node.api.routes import work as work_routes
 from edgora.node.chain.parts import ChainParts
 from edgora.node.data.parts import DataParts
+from edgora.node.data.peers import Peers
 from edgora.node.host.settings import NodeSettings, listed_paths
+from edgora.node.serving.linear_reads import LinearReads
 from edgora.node.serving.parts import Services
 from edgora.node.view.member import Member
 from edgora.ports.bus import Skipped
@@ -54,41 +56,45 @@ def create_app(
     """`false_outputs` takes the lies that are asked for; None if the scenario allows no faults."""
     false_outputs = false_outputs if chain.is_development else None
     version = importlib.metadata.version("edgora")
+    genesis, follower, archive = member.genesis, member.follower, member.follower.archive
     prepare_schemas()
     routers = (
-        bulk_routes.router(member, services.deliveries, data.bulk, runner, services.uploads),
+        bulk.inputs_router(services.uploads),
+        bulk.results_router(archive, services.deliveries, data.bulk),
+        bulk.module_uploads_router(data.bulk, runner),
+        bulk.module_downloads_router(data.bulk),
         kernels.router(),
         files.router(data.files.kept),
-        tasks.router(
+        tasks.offers_router(services.submissions, rate_limits.txs),
+        tasks.records_router(member, services.queries),
+        tasks.why_router(archive, services.submissions, services.decisions),
+        tasks.following_router(archive, services.streams, services.proofs),
+        tasks.orders_router(services.submissions, rate_limits.txs),
+        tasks.accounts_router(member, chain.exits),
+        tasks.progress_router(archive, services.progresses),
+        market.info_router(
             member,
-            services.submissions,
-            services.queries,
-            services.proofs,
-            services.streams,
-            rate_limits.txs,
-            chain.exits,
-            services.decisions,
-        ),
-        tasks.progress_router(member, services.progresses),
-        market.router(
-            member,
-            data.directory,
             services.health,
-            skipped,
-            chain.settle.gas_used,
             settings.limits,
             version,
+            data.peers.distant_servers,
             development=services.faucet is not None,
-            receipts=chain.receipts,
             lies_on_request=false_outputs is not None,
-            distant_servers=data.peers.distant_servers,
         ),
-        contract.router(member.genesis, services.proofs, chain.creation),
+        market.servers_router(member, data.directory),
+        market.allocations_router(member, skipped),
+        market.batches_router(archive, chain.receipts, chain.settle.gas_used),
+        contract.router(genesis, services.proofs, chain.creation),
         explorer.router(member, services.queries, chain.receipts, chain.contract_use),
         work_routes.router(member),
         papers.router(services.decisions, development=chain.is_development),
         channels.router(member, services.runs),
-        ledger.router(member.genesis, member.follower, consensus, services.proofs, member.clock),
+        ledger.transactions_router(follower, services.proofs),
+        ledger.blocks_router(genesis, follower, consensus),
+        ledger.headers_router(follower),
+        ledger.epochs_router(genesis, follower, consensus),
+        ledger.state_router(follower, LinearReads(follower, Peers(consensus)), member.clock),
+        ledger.history_router(genesis, archive, consensus),
         events.router(services.streams),
         tx.router(services.gateway, rate_limits.txs),
         operations.router(
@@ -109,7 +115,7 @@ def create_app(
         routers,
         rate_limits.requests,
         settings.cors_origins,
-        uploaders=UploadAuthenticator(member.genesis.ledger_domain(), member.follower),
+        uploaders=UploadAuthenticator(genesis.ledger_domain(), follower),
         limits=settings.limits,
         upload_folder=settings.data_dir,
         client_header=settings.client_header,

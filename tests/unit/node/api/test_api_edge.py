@@ -185,7 +185,7 @@ async def test_nothing_more_is_done_for_a_delivery_whose_client_has_left() -> No
     deliveries: Any = Deliveries()
     app = FastAPI()
     install(app)
-    app.include_router(bulk.router(nothing, deliveries, nothing, nothing, nothing))
+    app.include_router(bulk.results_router(nothing, deliveries, nothing))
     messages = [{"type": "http.request", "body": b"", "more_body": False}]
 
     async def receive() -> Any:

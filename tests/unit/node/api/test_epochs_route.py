@@ -8,7 +8,7 @@ from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
 from edgora.client.keys.trust import Trust
-from edgora.node.api.routes.ledger import router
+from edgora.node.api.routes.ledger import epochs_router
 from edgora.web.problems import install
 from edgora.wire.ledger.members import EpochRecord, members_hash
 from unit.client.certified import WORLD, handover
@@ -17,12 +17,11 @@ from unit.client.certified import WORLD, handover
 def test_clients_learn_the_validators_of_an_epoch_from_the_answer() -> None:
     proof = handover(0)
     members = SimpleNamespace(epoch=3, terms={n: EpochRecord(n, n + 1, handover(n - 1).members) for n in (1, 2, 3)})
-    follower: Any = SimpleNamespace(store=None, executor=SimpleNamespace(members=members), handover={0: proof}.get)
-    nothing: Any = None
+    follower: Any = SimpleNamespace(executor=SimpleNamespace(members=members), handover={0: proof}.get)
     consensus: Any = SimpleNamespace(handover=AsyncMock(side_effect={1: handover(1)}.get))
     app = FastAPI()
     install(app)
-    app.include_router(router(WORLD.genesis, follower, consensus, nothing, nothing))
+    app.include_router(epochs_router(WORLD.genesis, follower, consensus))
     node, trust = TestClient(app), Trust(WORLD.genesis)
     first, second = (node.get(f"/v1/epochs/{epoch}").json() for epoch in (0, 1))
     assert (first["epoch"], first["first_height"], first["handover"]) == (0, 1, None)

@@ -15,7 +15,7 @@ from edgora.node.data.deliveries import Deliveries
 from edgora.node.data.uploads import Uploads
 from edgora.node.limits.threads import to_thread_if_large
 from edgora.node.view import resources
-from edgora.node.view.member import Member
+from edgora.node.view.archive import Archive
 from edgora.ports.blobs import StorageArea
 from edgora.ports.runner import Runner
 from edgora.web.disconnects import unless_disconnected
@@ -53,7 +53,7 @@ _Account = Annotated[rest.Hex20 | None, Query(description="the account that want
 _RANGE = re.compile("bytes=([0-9]{1,12})-([0-9]{1,12})")
 
 
-def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, uploads: Uploads) -> APIRouter:
+def inputs_router(uploads: Uploads) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["tasks"])
 
     @routes.put(
@@ -72,10 +72,16 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         response.status_code = 201 if is_new else 200
         return stored
 
+    return routes
+
+
+def results_router(archive: Archive, deliveries: Deliveries, bulk: Bulk) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
+
     @routes.get("/tasks/{id}/result", responses=errors(404, 409))
     async def get_result(id: Hash) -> rest.SealedResult:
         """The sealed result, from this node or another holder. Check its digest against the certified receipt."""
-        return await deliveries.sealed_result(member.follower.archive.task(resources.unhex(id, "id")))
+        return await deliveries.sealed_result(archive.task(resources.unhex(id, "id")))
 
     @routes.get("/tasks/{id}/delivery", responses=errors(404))
     async def get_delivery(
@@ -108,7 +114,13 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
             return log.to_jwe()
         if not relay:
             raise NotFound("this server has no log of this task", field="id", fix="ask with relay=true")
-        return await deliveries.relayed_log(member.follower.archive.task(offer_id)) or Response(status_code=204)
+        return await deliveries.relayed_log(archive.task(offer_id)) or Response(status_code=204)
+
+    return routes
+
+
+def module_uploads_router(bulk: Bulk, runner: Runner) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
 
     @routes.put(
         "/modules/{digest}",
@@ -150,6 +162,23 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         response.status_code = 201 if is_new else 200
         return resources.build(rest.Module, info, digest=digest)
 
+    return routes
+
+
+def _check_runtime(runtime: str, size: int) -> None:
+    if runtime not in RUNTIMES:
+        fix = f"leave it out, or name {WASI}"
+        raise Refused(f"this consortium has no runtime {runtime!r}", field="query.runtime", fix=fix)
+    limit = RUNTIMES[runtime].module_bytes
+    if size > limit:
+        raise TooLarge(
+            f"the body has more than {limit} bytes", field="body", fix=f"send at most {limit} bytes to this path"
+        )
+
+
+def module_downloads_router(bulk: Bulk) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
+
     @routes.get("/modules/{digest}", responses=_WASM_RESPONSES | errors(404), response_class=Response)
     async def get_module(digest: Hash, request: Request, task: _Task = None, signature: _Signature = None) -> Response:
         """Download a kernel or a runtime. A user's own module goes only to a server that has a duty for its task.
@@ -186,14 +215,3 @@ def router(member: Member, deliveries: Deliveries, bulk: Bulk, runner: Runner, u
         return Response(media_type=WASM_MEDIA_TYPE, headers={"ETag": f'"{digest}"', "Content-Length": str(octets)})
 
     return routes
-
-
-def _check_runtime(runtime: str, size: int) -> None:
-    if runtime not in RUNTIMES:
-        fix = f"leave it out, or name {WASI}"
-        raise Refused(f"this consortium has no runtime {runtime!r}", field="query.runtime", fix=fix)
-    limit = RUNTIMES[runtime].module_bytes
-    if size > limit:
-        raise TooLarge(
-            f"the body has more than {limit} bytes", field="body", fix=f"send at most {limit} bytes to this path"
-        )

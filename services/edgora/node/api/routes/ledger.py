@@ -1,4 +1,7 @@
-"""Routes for blocks, headers, transactions, proofs, state and the replica's history (ledger.md 8, 9, 10, 14, 18)."""
+"""Routes for blocks, headers, transactions, proofs, state and the replica's history (ledger.md 8, 9, 10, 14, 18).
+
+`consensus` is the process that orders and stores the blocks. `follower` applies them to the API's copy of the state.
+"""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -6,11 +9,12 @@ from typing import Annotated, Literal
 
 from fastapi import APIRouter, Path, Query
 
+from edgora.ledger.execution.members import ValidatorSets
 from edgora.ledger.execution.proofs import prove_value
 from edgora.node.api.routes.lazy import lazy_router
-from edgora.node.data.peers import Peers
 from edgora.node.serving.linear_reads import LinearReads
 from edgora.node.view import resources
+from edgora.node.view.archive import Archive
 from edgora.node.view.follower import Follower
 from edgora.node.view.phases import block_phases
 from edgora.node.view.proofs import Proofs
@@ -33,16 +37,8 @@ MAX_HEADERS = 256
 StateKey = Annotated[str, Path(pattern="^0x([0-9a-f]{2}){1,256}$", description="key of the state tree, 0x-hex")]
 
 
-def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: Proofs, clock: Clock) -> APIRouter:
-    """Build the routes that read the stored ledger and the status of the consensus process, which orders the blocks.
-
-    `follower` is the API's copy of the ledger state. It applies the blocks that the consensus process stores.
-    """
+def transactions_router(follower: Follower, proofs: Proofs) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["ledger"])
-    store = follower.store
-    linear_reads = LinearReads(follower, Peers(consensus))
-
-    # ---- transactions
 
     @routes.get("/tx/{hash}")
     async def get_tx(hash: Hash) -> rest.TxStatus:
@@ -72,7 +68,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         await proofs.try_certify(resources.unhex(hash, "hash"))
         return proofs.of_receipt(hash)
 
-    # ---- blocks
+    return routes
+
+
+def blocks_router(genesis: Genesis, follower: Follower, consensus: Consensus) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["ledger"])
+    store = follower.store
 
     @routes.get("/blocks")
     async def list_blocks(cursor: Cursor = None, limit: Limit = DEFAULT_LIMIT) -> rest.BlockPage:
@@ -86,42 +87,54 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             if (stored := store.block(height)) is not None:
                 # A certificate also covers all lower blocks, which come later in this loop.
                 certified = certified or store.certificate_from(height) is not None
-                header, certificate = stored.block.header, stored.certificate
-                validators = follower.executor.members.addresses_in(header.epoch)
-                kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
-                summary = resources.build(
-                    rest.BlockSummary,
-                    header,
-                    proposer=validators.index(header.proposer) if header.proposer in validators else -1,
-                    kinds=dict(sorted(kinds.items())),
-                    refused=sum(receipt.code != 0 for receipt in stored.receipts),
-                    certified=certified,
-                    signers=certificate.signers() if certificate else [],
-                    view=certificate and certificate.vote.view,
-                    servers=list(follower.executor.members.server_ids_in(header.epoch)),
-                )
-                items.append(summary)
+                items.append(_block_summary(stored, follower.executor.members, certified=certified))
         return rest.BlockPage(items=items, cursor=next_cursor)
-
-    def stored_block(height: int) -> StoredBlock:
-        stored = store.block(height) if 0 < height <= follower.height else None
-        if stored is None:
-            raise NotFound(
-                f"block {height} is not stored here; the newest is {follower.height}",
-                field="height",
-                fix="wait for newer blocks; for older ones, ask a node that keeps more history (docs/observing.md)",
-            )
-        return stored
 
     @routes.get("/blocks/{height}", responses=errors(404))
     async def get_block(height: Height) -> rest.Block:
         """A block with its transactions and receipts."""
-        return resources.block(stored_block(height), certified=store.certificate_from(height) is not None)
+        return resources.block(_stored_block(follower, height), certified=store.certificate_from(height) is not None)
 
     @routes.get("/blocks/{height}/phases", responses=errors(404, 503))
     async def get_phases(height: Height) -> rest.BlockPhases:
         """When this node sent or got each message of PBFT for one of its newest 1,024 blocks, or of the 4,096 with a task and 256 with a view change before them."""
-        return await block_phases(stored_block(height).block.header, follower, consensus, genesis.consensus.window)
+        header = _stored_block(follower, height).block.header
+        return await block_phases(header, follower, consensus, genesis.consensus.window)
+
+    return routes
+
+
+def _block_summary(stored: StoredBlock, members: ValidatorSets, *, certified: bool) -> rest.BlockSummary:
+    header, certificate = stored.block.header, stored.certificate
+    validators = members.addresses_in(header.epoch)
+    kinds = Counter(resources.kind_name(signed.tx.kind) for signed in stored.block.txs)
+    return resources.build(
+        rest.BlockSummary,
+        header,
+        proposer=validators.index(header.proposer) if header.proposer in validators else -1,
+        kinds=dict(sorted(kinds.items())),
+        refused=sum(receipt.code != 0 for receipt in stored.receipts),
+        certified=certified,
+        signers=certificate.signers() if certificate else [],
+        view=certificate and certificate.vote.view,
+        servers=list(members.server_ids_in(header.epoch)),
+    )
+
+
+def _stored_block(follower: Follower, height: int) -> StoredBlock:
+    stored = follower.store.block(height) if 0 < height <= follower.height else None
+    if stored is None:
+        raise NotFound(
+            f"block {height} is not stored here; the newest is {follower.height}",
+            field="height",
+            fix="wait for newer blocks; for older ones, ask a node that keeps more history (docs/observing.md)",
+        )
+    return stored
+
+
+def headers_router(follower: Follower) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["ledger"])
+    store = follower.store
 
     @routes.get("/headers")
     async def list_headers(
@@ -147,6 +160,12 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             )
         return rest.HeaderList(items=[resources.header(h) for h in store.headers(from_, min(to, follower.height))])
 
+    return routes
+
+
+def epochs_router(genesis: Genesis, follower: Follower, consensus: Consensus) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["ledger"])
+
     @routes.get("/epochs/{epoch}", responses=errors(404, 503))
     async def get_epoch(epoch: Height) -> rest.EpochInfo:
         """Validators and parameters of an epoch."""
@@ -165,7 +184,18 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         record = Epoch(epoch, term.first_height, validators_hash(term.addresses), members_hash(term.members))
         return _epoch_info(record, term.addresses, handover)
 
-    # ---- state
+    return routes
+
+
+def _epoch_info(epoch: Epoch, validators: Sequence[bytes], handover: Handover | None) -> rest.EpochInfo:
+    encoded = None if handover is None else encode(handover)
+    return resources.build(
+        rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=encoded
+    )
+
+
+def state_router(follower: Follower, linear_reads: LinearReads, clock: Clock) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["ledger"])
 
     @routes.get("/state/{key}", responses=errors(503, 504))
     async def get_state(
@@ -205,7 +235,11 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             proof=proof,
         )
 
-    # ---- the replica's history
+    return routes
+
+
+def history_router(genesis: Genesis, archive: Archive, consensus: Consensus) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["ledger"])
 
     @routes.get("/evidence")
     async def list_evidence(cursor: Cursor = None, limit: OptionalLimit = None) -> rest.EvidenceList:
@@ -216,7 +250,7 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
             held = ()
         items = [
             resources.build(rest.EvidenceItem, item, payload=resources.hex_of(item.payload))
-            for item in follower.archive.evidence
+            for item in archive.evidence
         ]
         items, next_cursor = page_if_asked(items, lambda item: item.height, cursor, limit)
         return rest.EvidenceList(items=items, held=[_held_evidence(item) for item in held], cursor=next_cursor)
@@ -245,13 +279,6 @@ def router(genesis: Genesis, follower: Follower, consensus: Consensus, proofs: P
         )
 
     return routes
-
-
-def _epoch_info(epoch: Epoch, validators: Sequence[bytes], handover: Handover | None) -> rest.EpochInfo:
-    encoded = None if handover is None else encode(handover)
-    return resources.build(
-        rest.EpochInfo, epoch, validators=validators, quorum=quorum(len(validators)), handover=encoded
-    )
 
 
 _OFFENCE_SENTENCES = {

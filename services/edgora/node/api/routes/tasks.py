@@ -1,4 +1,7 @@
-"""Routes with which a user's device submits and follows its tasks and manages its account."""
+"""Routes with which a user's device submits and follows its tasks and manages its account.
+
+`tx_limit` is the rate limit on transactions per client address.
+"""
 
 from dataclasses import replace
 from typing import Annotated
@@ -16,6 +19,7 @@ from edgora.node.serving.progress import Progresses
 from edgora.node.serving.stream import EventStreams
 from edgora.node.serving.submissions import Submissions
 from edgora.node.view import resources
+from edgora.node.view.archive import Archive
 from edgora.node.view.member import Member
 from edgora.node.view.proofs import Proofs
 from edgora.node.view.queries import Queries, account_of
@@ -37,30 +41,8 @@ from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import TaskState
 
 
-def progress_router(member: Member, progresses: Progresses) -> APIRouter:
+def offers_router(submissions: Submissions, tx_limit: TokenBuckets) -> APIRouter:
     routes = lazy_router(prefix="/v1", tags=["tasks"])
-
-    @routes.get("/tasks/{id}/progress", responses=errors(404))
-    async def get_progress(id: Hash) -> rest.TaskProgress:
-        """How far the task is. Any node answers: it asks the executor, at most four times a second."""
-        return await progresses.of_task(member.follower.archive.task(resources.unhex(id, "id")))
-
-    return routes
-
-
-def router(
-    member: Member,
-    submissions: Submissions,
-    queries: Queries,
-    proofs: Proofs,
-    streams: EventStreams,
-    tx_limit: TokenBuckets,
-    exits: ExitRelay,
-    decisions: DecisionLog | None = None,
-) -> APIRouter:
-    """Build the task and account routes. `tx_limit` is the rate limit on transactions per client address."""
-    routes = lazy_router(prefix="/v1", tags=["tasks"])
-    follower, archive = member.follower, member.follower.archive
 
     @routes.post("/tasks", status_code=202, responses=errors(401, 409, 413, 422, 504))
     async def open_task(
@@ -79,6 +61,13 @@ def router(
         accepted = await submissions.open_task(body, timeout_ms, idempotency_key)
         response.headers["Location"] = accepted.location
         return accepted
+
+    return routes
+
+
+def records_router(member: Member, queries: Queries) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
+    follower, archive = member.follower, member.follower.archive
 
     @routes.get("/tasks")
     async def list_tasks(
@@ -118,14 +107,26 @@ def router(
         """A task as of this node's height."""
         return queries.task(archive.task(resources.unhex(id, "id")))
 
+    return routes
+
+
+def why_router(archive: Archive, submissions: Submissions, decisions: DecisionLog) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
+
     @routes.get("/tasks/{id}/why", responses=errors(404))
     async def get_why(id: Hash) -> rest.Why:
         """Why the task is waiting or how it ended, why it got its server, and who chose its server, share and clock."""
         why = await submissions.why(id)
         task = archive.tasks.get(resources.unhex(id, "id"))
-        if task is None or decisions is None:
+        if task is None:
             return why
         return replace(why, decided_by=credits_of(task, archive, decisions))
+
+    return routes
+
+
+def following_router(archive: Archive, streams: EventStreams, proofs: Proofs) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
 
     @routes.get("/tasks/{id}/events", responses=EVENT_STREAM | errors(404), response_class=Response)
     async def get_task_events(
@@ -142,9 +143,15 @@ def router(
     @routes.get("/tasks/{id}/proof", responses=errors(404))
     async def get_proof(id: Hash) -> rest.TaskProofs:
         """Proofs for those of the task's receipts that a certified header covers."""
-        task = proofs.follower.archive.task(resources.unhex(id, "id"))
+        task = archive.task(resources.unhex(id, "id"))
         await proofs.try_certify(task.tx_hash, task.result_tx)
         return proofs.of_task(id)
+
+    return routes
+
+
+def orders_router(submissions: Submissions, tx_limit: TokenBuckets) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
 
     @routes.post("/tasks/{id}/cancel", responses=errors(401, 404, 409, 413, 422, 504))
     async def cancel_task(
@@ -174,6 +181,12 @@ def router(
         tx_limit.take(client_address(request.scope))
         return await submissions.refute(id, order, timeout_ms)
 
+    return routes
+
+
+def accounts_router(member: Member, exits: ExitRelay) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
+
     @routes.get("/accounts/{address}")
     async def get_account(address: Address) -> rest.Account:
         """An account's deposit, reservations, stored voucher and lanes. An unknown address has zero amounts."""
@@ -201,5 +214,16 @@ def router(
         The deposit is paid to the account's address or, for a move, into the other region.
         """
         return await exits.pay_out(address)
+
+    return routes
+
+
+def progress_router(archive: Archive, progresses: Progresses) -> APIRouter:
+    routes = lazy_router(prefix="/v1", tags=["tasks"])
+
+    @routes.get("/tasks/{id}/progress", responses=errors(404))
+    async def get_progress(id: Hash) -> rest.TaskProgress:
+        """How far the task is. Any node answers: it asks the executor, at most four times a second."""
+        return await progresses.of_task(archive.task(resources.unhex(id, "id")))
 
     return routes
