@@ -83,7 +83,29 @@ async def test_a_visitor_or_an_idle_server_reads_a_module_only_before_version_11
         for headers in ({}, {"Range": f"bytes=0-{len(OWN)}"}):
             assert ((await client.get(PATH, headers=headers)).content == OWN) == is_public
         assert (await client.head(PATH)).is_success == is_public
+        assert await gets_it(platform, 3, 0, keccak(b"no task")) == is_public
         assert isinstance(await ask(platform, 3, 0, peer.GetModule(DIGEST, 0)), peer.Chunk) == is_public
+
+
+async def test_an_executor_names_its_task_under_version_10_too():
+    """The holder may be a few blocks ahead, and follow version 11 already."""
+    requests = []
+
+    def noting(handler):
+        async def answer(caller, data):
+            requests.append(decode_request(data))
+            return await handler(caller, data)
+
+        return answer
+
+    platform = Platform(version=10, adverts=[DEAR, CHEAP])
+    platform.hooks[0] = Hooks(answers=noting)
+    async with platform:
+        ue = await platform.funded_ue()
+        await ue.put_module(0, OWN)
+        task, executor = await running(platform, ue, 0, module_digest=DIGEST)
+        await platform.until(lambda: runs_of(platform)[executor])
+        assert [each for each in requests if isinstance(each, peer.GetModule)] == [peer.GetModuleFor(DIGEST, 0, task)]
 
 
 async def test_a_kernel_is_public_and_stays_so_when_a_release_replaces_it():
@@ -200,10 +222,9 @@ async def test_two_accounts_have_one_module_checked(octets):
 
 
 class Link(httpx2.AsyncBaseTransport):
-    """Counts a user's uploads of the module. With `is_old`, it asks for a module as 0.9.0 does."""
+    """Counts a user's uploads of the module."""
 
-    def __init__(self, *, is_old):
-        self.is_old, self.uploads = is_old, 0
+    uploads = 0
 
     def __call__(self, inner):
         self.inner = inner
@@ -211,32 +232,29 @@ class Link(httpx2.AsyncBaseTransport):
 
     async def handle_async_request(self, request):
         self.uploads += (request.method, request.url.path) == ("PUT", PATH)
-        if self.is_old and request.method == "HEAD":
-            request.url = request.url.copy_with(query=None)
         return await self.inner.handle_async_request(request)
 
 
-@pytest.mark.parametrize(("is_old", "uploads"), [(False, 1), (True, 2)], ids=["new", "0.9.0"])
-async def test_a_client_runs_a_module_that_another_account_has_uploaded_first(is_old, uploads):
+async def test_a_client_runs_a_module_that_another_account_has_uploaded_first():
     async with SimulatedPlatform() as platform:
-        order, link = replace(ORDER, source=0), Link(is_old=is_old)
+        order, link = replace(ORDER, source=0), Link()
         await platform.user().compute(order)
         first = platform.user(wrap=link)
         for user in (first, platform.user(wrap=link, wallet=first.session.wallet)):
             assert (await user.compute(order)).output == b"olleh"
-        assert link.uploads == uploads
+        assert link.uploads == 1
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("was_upgraded", [False, True], ids=["this release", "from 0.9.0"])
-async def test_a_task_of_version_10_is_audited_under_version_11(was_upgraded):
+@pytest.mark.parametrize("lacks_grants", [False, True], ids=["stored with grants", "stored without"])
+async def test_a_task_of_version_10_is_audited_under_version_11(lacks_grants):
     params = structs.replace(SimulatedPlatform().genesis.market, audit_bps=10_000)
     async with Platform(version=10, params=params, adverts=[DEAR, CHEAP]) as platform:
         for client in platform.clients[:2]:
             await client.put(PATH, content=OWN)
         ue = await platform.funded_ue()
         task, _ = await running(platform, ue, 0, module_digest=DIGEST, flags=OfferFlag.AUDITABLE)
-        for server in range(4) if was_upgraded else ():  # that release noted no accounts
+        for server in range(4) if lacks_grants else ():  # as in the data that releases before 0.10.0 have stored
             await platform.kill(server)
             platform.blobs(server).delete(StorageArea.MODULES, DIGEST + ue.key.address)
             await platform.add_node(server)

@@ -217,12 +217,11 @@ class Bulk:
         access, digest, size = self.module_access, offer.module_digest, offer.module_bytes
         if self.may_use_module(offer) and (local := await self.get(StorageArea.MODULES, digest)) is not None:
             return local
-        # Before version 11, the other server may run 0.9.0, which knows no request that names a task.
-        offer_id = offer.digest(self._member.genesis.market_domain()) if access.is_enforced else None
+        offer_id = offer.digest(self._member.genesis.market_domain())
 
         async def fetch_from(server: int) -> bytes:
             if size > MAX_LINK_MODULE:
-                query = "" if offer_id is None else access.download_query(offer_id, server)
+                query = access.download_query(offer_id, server)
                 try:
                     return await self.files.downloads.module(server, digest, size, query)
                 except Unavailable:

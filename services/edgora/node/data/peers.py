@@ -180,13 +180,11 @@ class Peers:
         """Ask a validator, which may be this server, for the highest block that it may have helped to commit."""
         return (await self._call(server, peer.GetPrepared(), peer.Prepared)).height
 
-    async def module(self, server: int, digest: bytes, offer_id: bytes | None = None) -> bytes:
-        """Fetch a module and verify it against its digest. A private one needs the id of the task that it is for."""
-
-        def request_at(offset: int) -> peer.GetModule:
-            return peer.GetModule(digest, offset) if offer_id is None else peer.GetModuleFor(digest, offset, offer_id)
-
-        _, data = await self._download(server, request_at, peer.Chunk, MAX_MODULE)
+    async def module(self, server: int, digest: bytes, offer_id: bytes) -> bytes:
+        """Fetch the module of a task, and verify it against its digest."""
+        _, data = await self._download(
+            server, lambda offset: peer.GetModuleFor(digest, offset, offer_id), peer.Chunk, MAX_MODULE
+        )
         if keccak(data) != digest:
             raise Unavailable(f"server {server} sent a module that does not match {digest.hex()}")
         return data

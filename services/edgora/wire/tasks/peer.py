@@ -27,14 +27,14 @@ class Describe(msgspec.Struct, frozen=True, array_like=True, tag=0, forbid_unkno
 
 
 class GetModule(msgspec.Struct, frozen=True, array_like=True, tag=1, forbid_unknown_fields=True):
-    """Asks for a public WASM module. Answered by Chunk."""
+    """Asks for a public WASM module, as nodes of 0.10.0 do under version 10 of the rules. Answered by Chunk."""
 
     digest: B32
     offset: U32
 
 
 class GetModuleFor(GetModule, frozen=True, tag=25):
-    """Asks for the module of a task that the caller is to run, check or audit. Since version 11 of the rules."""
+    """Asks for the module of a task that the caller is to run, check or audit."""
 
     offer_id: B32
 

@@ -207,7 +207,6 @@ def module_downloads_router(bulk: Bulk) -> APIRouter:
     async def head_module(digest: Hash, account: _Account = None) -> Response:
         """Whether this node has a module that `account` may run, so that the account need not upload it."""
         key = resources.unhex(digest, "digest")
-        # Clients of 0.9.0 name no account. They upload a module only if they are told that it is missing.
         may_use = bulk.module_access.may_use(key, resources.unhex(account, "account")) if account else False
         octets = bulk.size_of(StorageArea.MODULES, key)
         if octets is None or not (may_use or bulk.module_access.is_public(key)):
