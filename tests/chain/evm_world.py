@@ -1,24 +1,32 @@
-"""The contract on revm, in this process, for tests of state: thousands of calls a second.
+"""The contract on py-evm's state alone, for tests of state: there are no signed transactions, no blocks and no state root.
 
-revm keeps storage warm between calls, so nothing here may look at gas prices; block time is whatever `now` says.
+Storage stays warm between calls, so nothing here may look at gas prices; block time is whatever `now` says.
 EDGORA_TEST_ARTIFACT names another artifact file to run the same tests against, and EDGORA_TEST_SHARED one of the contract that
 regions share: that is how mutants are hunted. Who hunts
 wants to know that a test fails, not the smallest way to make it fail, and looks at more examples.
 """
 
 import os
-import re
-import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
-import pytest
+from eth._utils.address import generate_contract_address
+from eth.constants import BLANK_ROOT_HASH, CREATE_CONTRACT_ADDRESS
+from eth.db.atomic import AtomicDB
+from eth.exceptions import Revert
+from eth.vm.execution_context import ExecutionContext
+from eth.vm.forks.cancun.computation import CancunComputation
+from eth.vm.forks.cancun.state import CancunState
+from eth.vm.message import Message
 from hypothesis import Phase
 from msgspec.structs import replace
 
 from chain.certify import Certified, Quorum, certify, quorum_of
 from edgora.adapters.chain.contract_abi import Interface, Log
+from edgora.adapters.chain.eth_keys_backend import use_libsecp256k1
 from edgora.contracts import Artifact, ContractParameters, initcode, regions, settlement
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.region import region_address
@@ -36,10 +44,6 @@ from edgora.wire.chain.settlement import (
 )
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.encoding.hashing import keccak
-
-if sys.version_info >= (3, 13):
-    pytest.importorskip("pyrevm", reason="pyrevm has no wheels beyond Python 3.12")
-from pyrevm import EVM, AccountInfo, BlockEnv, CfgEnv, Env
 
 START_S = 2_000_000_000
 CHAIN_ID = 31337
@@ -60,11 +64,13 @@ LINE = Line(0, 1, 10**6, 50)
 AMOUNT = line_amount(LINE)
 OFFER = keccak(b"offer")
 
-_REVERT = re.compile(r"output: 0x([0-9a-f]*)")
+_AMPLE_GAS = 2**40
+
+use_libsecp256k1()
 
 
 class Refused(Exception):
-    """The contract reverted with this error; OutOfGas if the EVM stopped instead."""
+    """The contract reverted with this error. If the EVM stopped instead, the rule is its reason, such as OutOfGas."""
 
     def __init__(self, rule: str, values: tuple[Any, ...] = ()) -> None:
         super().__init__(f"{rule}{values}")
@@ -81,14 +87,41 @@ def refusal_of(call: Callable[[], object]) -> Refused | None:
     return None
 
 
-def artifact(*, region: bool = False) -> Artifact:
+@cache
+def _contract(*, region: bool) -> tuple[Artifact, Interface]:
     named = os.environ.get("EDGORA_TEST_SHARED" if region else "EDGORA_TEST_ARTIFACT")
     committed = regions if region else settlement
-    return Artifact.from_json(Path(named).read_text("utf-8")) if named else committed()
+    artifact = Artifact.from_json(Path(named).read_text("utf-8")) if named else committed()
+    return artifact, Interface(artifact.abi)
 
 
-def hexed(address: bytes) -> str:
-    return "0x" + address.hex()
+@cache
+def _known_positions(_code: bytes) -> tuple[set[int], set[int]]:
+    return set(), set()
+
+
+class _Computation(CancunComputation):
+    def __init__(self, state: CancunState, message: Message, context: object) -> None:
+        super().__init__(state, message, context)
+        # py-evm would find out again in each call which places of the same code a jump may go to.
+        self.code.valid_positions, self.code.invalid_positions = _known_positions(message.code)
+
+    @classmethod
+    def validate_contract_code(cls, contract_code: bytes) -> None:
+        if not HUNTED:  # mutants are not optimised, and so longer than a chain allows
+            super().validate_contract_code(contract_code)
+
+
+def _intrinsic_gas(data: bytes) -> int:
+    """What a transaction costs before its first instruction."""
+    return 21_000 + sum(16 if octet else 4 for octet in data)
+
+
+def _refused(data: bytes, abi: Interface) -> Refused:
+    if data[:4] == keccak(b"Panic(uint256)")[:4]:
+        return Refused("Panic", (data[-1],))
+    words = [data[at : at + 32] for at in range(4, len(data), 32)]
+    return Refused(abi.refusal(data).rule, tuple(int.from_bytes(word, "big") for word in words))
 
 
 class World:
@@ -109,27 +142,24 @@ class World:
     ) -> None:
         """region: of a shared contract, not a contract of its own. beside: a region whose chain and shared contract it takes."""
         self.region = region or beside is not None
-        self.artifact = artifact(region=self.region)
-        self.abi = Interface(self.artifact.abi)
+        self.artifact, self.abi = _contract(region=self.region)
         self.chain_id = chain_id
         self.now = START_S
         self.block = 1
         self.quorum = quorum_of(validators, Domain.ledger(7, genesis))
-        size = 2**16 if HUNTED else None  # mutants are not optimised
-        rules = CfgEnv(chain_id=chain_id, limit_contract_code_size=size)
-        self.evm = beside.evm if beside else EVM(env=Env(cfg=rules, block=self._block_env()), spec_id="CANCUN")
+        self._state = beside._state if beside else CancunState(AtomicDB(), self._block_context(), BLANK_ROOT_HASH)
         key = SigningKey.derived(deployer)
         self.parameters = ContractParameters(
             self.quorum.addresses, 7, genesis, lambda_bps, EXIT_DELAY_S, min_stake, UNBOND_DELAY_S
         )
-        self.evm.set_balance(hexed(key.address), 10**30)
-        self.evm.set_balance(hexed(RICH.address), 10**40)
+        self.fund(key.address)
+        self.fund(RICH.address, 10**40)
         if self.region:
-            self.shared = beside.shared if beside else self._deployed(key, self.artifact.bytecode)
+            self.shared = beside.shared if beside else self.deploy(key.address, self.artifact.bytecode)
             self.market = self.begin(self.parameters)
             assert self.market == region_address(self.shared, self.parameters)
         else:
-            self.market = self._deployed(key, initcode(self.parameters, self.artifact))
+            self.market = self.deploy(key.address, initcode(self.parameters, self.artifact))
             assert self.market == market_address(key.address)
         self.domain = Domain.market(chain_id, self.market, genesis)
         self.logs: list[tuple[str, tuple[Any, ...]]] = []
@@ -137,73 +167,111 @@ class World:
         for index in range(validators if registered is None else registered):
             self.register(self.quorum.keys[index])
 
-    def _deployed(self, key: SigningKey, code: bytes) -> bytes:
-        return bytes.fromhex(self.evm.deploy(hexed(key.address), code)[2:])
-
     def begin(self, parameters: ContractParameters) -> bytes:
         """Begin a region with these parameters; its address."""
         self.market = self.shared
         validators, *terms = parameters
         return bytes(self.send(RICH, "begin", b"".join(validators), *terms))
 
-    def _block_env(self) -> BlockEnv:
-        return BlockEnv(number=self.block, timestamp=self.now, gas_limit=2**40, basefee=0)
+    def _block_context(self) -> ExecutionContext:
+        return ExecutionContext(
+            coinbase=bytes(20),
+            timestamp=self.now,
+            block_number=self.block,
+            difficulty=0,
+            mix_hash=bytes(32),
+            gas_limit=_AMPLE_GAS,
+            prev_hashes=(),
+            chain_id=self.chain_id,
+            base_fee_per_gas=0,
+            excess_blob_gas=0,
+        )
 
     def pass_time(self, seconds: int) -> None:
         self.now += seconds
         self.block += 1
-        self.evm.set_block_env(self._block_env())
+        self._state.execution_context = self._block_context()
+
+    # ---- state
+
+    def fund(self, address: bytes, wei: int = 10**30) -> None:
+        self._state.set_balance(address, wei)
+
+    def balance(self, address: bytes) -> int:
+        return self._state.get_balance(address)
+
+    def code(self, address: bytes) -> bytes:
+        return self._state.get_code(address)
+
+    def set_code(self, address: bytes, code: bytes) -> None:
+        self._state.set_code(address, code)
+
+    def storage(self, address: bytes, slot: int) -> int:
+        return self._state.get_storage(address, slot)
+
+    def set_storage(self, address: bytes, slot: int, value: int) -> None:
+        self._state.set_storage(address, slot, value)
+
+    @contextmanager
+    def undone(self) -> Iterator[None]:
+        """Balances, code and storage are afterwards as they were before."""
+        before = self._state.snapshot()
+        try:
+            yield
+        finally:
+            self._state.revert(before)
 
     # ---- calls
 
-    def fund(self, address: bytes, wei: int = 10**30) -> None:
-        self.evm.set_balance(hexed(address), wei)
+    def deploy(self, sender: bytes, code: bytes) -> bytes:
+        """Run this initcode; the address of the new contract."""
+        address = generate_contract_address(sender, self._state.get_nonce(sender))
+        self._state.increment_nonce(sender)
+        message = Message(_AMPLE_GAS, CREATE_CONTRACT_ADDRESS, sender, 0, b"", code, create_address=address)
+        self._run(_Computation.apply_create_message, message, self.abi)
+        return address
 
-    def balance(self, address: bytes) -> int:
-        return self.evm.get_balance(hexed(address))
+    def call(
+        self,
+        sender: bytes,
+        to: bytes,
+        data: bytes,
+        *,
+        wei: int = 0,
+        gas: int | None = None,
+        static: bool = False,
+        abi: Interface | None = None,
+    ) -> CancunComputation:
+        """Call any address, or raise Refused. `gas` is a transaction's limit; `abi` names another contract's errors."""
+        left = _AMPLE_GAS if gas is None else gas - _intrinsic_gas(data)
+        if left < 0:
+            raise Refused("OutOfGas")
+        message = Message(left, to, sender, wei, data, self.code(to), is_static=static)
+        return self._run(_Computation.apply_message, message, abi or self.abi)
 
-    def code_at(self, address: bytes, code: bytes) -> None:
-        """Put a contract there."""
-        self.evm.insert_account_info(hexed(address), AccountInfo(code=code))
-
-    def raw(self, sender: bytes, data: bytes, *, wei: int = 0, gas: int | None = None, static: bool = False) -> bytes:
-        self.evm.reset_transient_storage()
-        try:
-            answer: bytes = self.evm.message_call(
-                hexed(sender), hexed(self.market), data, value=wei, gas=gas, is_static=static
-            )
-        except RuntimeError as error:
-            found = _REVERT.search(str(error))
-            if found is None:
-                raise Refused("OutOfGas" if "OutOfGas" in str(error) else str(error)) from None
-            raise self._refused(bytes.fromhex(found[1])) from None
-        return answer
-
-    def _refused(self, data: bytes) -> Refused:
-        if data[:4] == keccak(b"Panic(uint256)")[:4]:
-            return Refused("Panic", (data[-1],))
-        refusal = self.abi.refusal(data)
-        words = [data[at : at + 32] for at in range(4, len(data), 32)]
-        return Refused(refusal.rule, tuple(int.from_bytes(word, "big") for word in words))
+    def _run(self, apply: Callable[..., CancunComputation], message: Message, abi: Interface) -> CancunComputation:
+        done = apply(self._state, message, self._state.get_transaction_context_class()(0, message.sender))
+        if done.is_success:
+            return done
+        raise _refused(done.output, abi) if isinstance(done.error, Revert) else Refused(type(done.error).__name__)
 
     def send(
         self, sender: SigningKey | bytes, name: str, *arguments: object, wei: int = 0, gas: int | None = None
     ) -> Any:
         """A transaction. Returns what the function returns; `logs` holds what it emitted."""
         address = sender if isinstance(sender, bytes) else sender.address
-        data = self.raw(address, self.abi.call(name, *arguments), wei=wei, gas=gas)
-        assert self.evm.result is not None
+        done = self.call(address, self.market, self.abi.call(name, *arguments), wei=wei, gas=gas)
         self.logs = []
-        for log in self.evm.result.logs:
-            topics, body = log.data
-            event = self.abi.event(Log(self.block, b"", 0, 0, tuple(topics), body))
+        for _, topics, body in done.get_log_entries():
+            event = self.abi.event(Log(self.block, b"", 0, 0, tuple(topic.to_bytes(32) for topic in topics), body))
             assert event is not None
             self.logs.append(event)
-        result = self.abi.result(name, data)
+        result = self.abi.result(name, done.output)
         return result[0] if len(result) == 1 else result
 
     def view(self, name: str, *arguments: object) -> Any:
-        result = self.abi.result(name, self.raw(bytes(20), self.abi.call(name, *arguments), static=True))
+        done = self.call(bytes(20), self.market, self.abi.call(name, *arguments), static=True)
+        result = self.abi.result(name, done.output)
         return result[0] if len(result) == 1 else result
 
     def named(self, name: str) -> list[tuple[Any, ...]]:

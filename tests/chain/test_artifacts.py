@@ -2,7 +2,7 @@
 
 import pytest
 
-from chain.evm_world import CHAIN_ID, RICH, World, hexed
+from chain.evm_world import CHAIN_ID, RICH, World
 from edgora.contracts import Artifact, build, expected_code, settlement
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.hashing import keccak
@@ -53,7 +53,7 @@ def test_code_of_a_deployment_follows_from_its_parameters() -> None:
     world = World(validators=5, registered=0, lambda_bps=777)
     deployer = SigningKey.derived("deployer").address
     expected = expected_code(world.parameters, CHAIN_ID, deployer, world.artifact)
-    assert bytes(world.evm.get_code(hexed(world.market)) or b"").rstrip(b"\0") == expected.rstrip(b"\0")
+    assert world.code(world.market) == expected
     other = expected_code(world.parameters._replace(lambda_bps=778), CHAIN_ID, deployer, world.artifact)
     assert keccak(other) != keccak(expected)
 
@@ -66,6 +66,6 @@ def test_runtime_hash_is_the_runtimes() -> None:
 def test_a_page_is_code_that_nobody_can_run() -> None:
     world = World(validators=13, registered=0)
     page = world.view("head")[0]
-    code = bytes(world.evm.get_code(hexed(page)) or b"")
+    code = world.code(page)
     assert code[: 1 + 20 * 13] == b"\0" + b"".join(world.quorum.addresses)
-    assert world.evm.message_call(hexed(RICH.address), hexed(page), b"\x01") == b""
+    assert world.call(RICH.address, page, b"\x01").output == b""

@@ -418,9 +418,11 @@ def test_malformed_payload_reverts_whole_and_another_may_take_its_number(world: 
 
 
 def test_constructor_refuses_what_would_never_work() -> None:
-    for broken in ({"validators": 3}, {"validators": 65}, {"lambda_bps": 10_001}):
-        with pytest.raises(RuntimeError):
-            World(**broken, registered=0)
+    for size in (3, 65):
+        with pytest.raises(Refused, match="ConsortiumBadValidators"):
+            World(validators=size, registered=0)
+    with pytest.raises(Refused, match="TaskMarketBadAmount"):
+        World(lambda_bps=10_001, registered=0)
     assert World(validators=64, registered=0).view("head")[1:] == (0, 0)
 
 

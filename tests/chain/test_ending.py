@@ -122,7 +122,7 @@ def test_a_notice_cannot_be_cancelled_or_moved(world: World) -> None:
 # ---- who can end it
 
 
-@pytest.mark.parametrize("size", [4, 7])
+@pytest.mark.parametrize("size", [4, pytest.param(7, marks=pytest.mark.slow)])
 def test_sellers_f_validators_and_a_leaver_neither_end_it_nor_cost_more_than_an_answer_a_month(size: int) -> None:
     world = World(validators=size)
     keys, f = world.quorum.keys, (size - 1) // 3
@@ -222,6 +222,7 @@ def test_a_removed_validator_can_be_slashed_for_a_whole_delay(world: World) -> N
     assert refused(world, leaver, "withdrawStake", 0) is None
 
 
+@pytest.mark.slow
 def test_a_lying_quorum_fines_a_tenth_at_once_and_a_tenth_a_day(world: World) -> None:
     for _ in range(44):
         fine(world, 4)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from chain.evm_world import AMOUNT, EXIT_DELAY_S, LINE, OFFER, PLACES, RICH, ROWS, STAKE, START_S, Refused, World, hexed
+from chain.evm_world import AMOUNT, EXIT_DELAY_S, LINE, OFFER, PLACES, RICH, ROWS, STAKE, START_S, Refused, World
 from chain.vectors import twin
 from edgora.crypto.sign import SigningKey
 from edgora.wire.chain.settlement import (
@@ -74,17 +74,17 @@ def test_a_receiver_that_calls_back_is_paid_once(world: World, way: str) -> None
         world.pass_time(2 * EXIT_DELAY_S)
         arguments = (id,)
     due = STAKE if way != "withdraw" else line_amount(line)
-    world.code_at(thief, reentering(world.market, world.abi.call(way, *arguments)))
+    world.set_code(thief, reentering(world.market, world.abi.call(way, *arguments)))
     world.fund(thief, 0)
     held = world.balance(world.market)
     if way in ("withdraw", "withdrawStake"):  # the owner itself, which is the thief, has to ask
-        world.evm.message_call(hexed(RICH.address), hexed(thief), b"")
-        assert world.evm.storage(hexed(thief), int.from_bytes(RICH.address, "big")) == 2
+        world.call(RICH.address, thief, b"")
+        assert world.storage(thief, int.from_bytes(RICH.address, "big")) == 2
     else:
         world.send(RICH, way, *arguments)
     assert world.balance(thief) == due
     assert world.balance(world.market) == held - due
-    called_back = world.evm.storage(hexed(thief), int.from_bytes(world.market, "big"))
+    called_back = world.storage(thief, int.from_bytes(world.market, "big"))
     assert called_back == 1, "the call back must have happened, and failed"
 
 
@@ -98,17 +98,16 @@ def test_no_gas_limit_makes_a_valid_section_skip(world: World) -> None:
     certified = world.certified(world.one_section(ue))
     outcomes = set()
     for gas in range(32_000, 140_000, 500):
-        checkpoint = world.evm.snapshot()
-        try:
-            world.settle(certified, gas=gas)
-        except Refused as error:
-            outcomes.add(error.rule)
-            assert world.view("head")[2] == 0
-            assert world.view("account", ue.address)[:2] == (10**18, 0)
-        else:
-            outcomes.add("paid")
-            assert world.view("account", ue.address)[:2] == (10**18 - AMOUNT, AMOUNT)
-        world.evm.revert(checkpoint)
+        with world.undone():
+            try:
+                world.settle(certified, gas=gas)
+            except Refused as error:
+                outcomes.add(error.rule)
+                assert world.view("head")[2] == 0
+                assert world.view("account", ue.address)[:2] == (10**18, 0)
+            else:
+                outcomes.add("paid")
+                assert world.view("account", ue.address)[:2] == (10**18 - AMOUNT, AMOUNT)
     assert "paid" in outcomes
     assert outcomes <= {"paid", "OutOfGas", "LedgerProofPrecompile"}
 
@@ -119,7 +118,7 @@ def test_receiver_that_refuses_money_harms_only_itself(world: World) -> None:
     world.send(stubborn, "open", OFFER, world.now + 1, wei=STAKE)
     world.lock(other, OFFER, STAKE, deadline=world.now + 1)
     world.pass_time(2)
-    world.code_at(stubborn, bytes.fromhex("5f5ffd"))
+    world.set_code(stubborn, bytes.fromhex("5f5ffd"))
     with pytest.raises(Refused, match="SendFailed"):
         world.send(RICH, "refund", stubborn, OFFER)
     assert world.view("lockOf", lock_key(stubborn, OFFER))[0] == STAKE
@@ -310,7 +309,7 @@ def test_reputation_sums_saturate(world: World) -> None:
     assert world.view("reputation", 0) == 15 * 10**17
     slot = int.from_bytes(keccak(bytes(32) + (6).to_bytes(32, "big")), "big")
     full = (2**56 - 5) << 96 | (2**56 - 5) << 152 | (2**40 - 1) << 208 | 1 << 248
-    world.evm.insert_account_storage(hexed(world.market), slot, full)
+    world.set_storage(world.market, slot, full)
     world.settle(Payload((ServerRow(0, 9, 2**32 - 1),), (world.section(world.ue("ue"), [Line(0, 0, 1, 1)]),)))
     assert world.view("earned", 0) == (1_000, 2**56 - 1, 2**56 - 1, 2**40 - 1)
 
@@ -334,9 +333,9 @@ def test_forced_money_changes_nothing(world: World) -> None:
     world.send(RICH, "finishExit", ue.address)
     assert world.named("Exited") == [(ue.address, 10**18 - AMOUNT)]
     with pytest.raises(Refused):
-        world.raw(RICH.address, b"", wei=1)
+        world.call(RICH.address, world.market, b"", wei=1)
     with pytest.raises(Refused):
-        world.raw(RICH.address, b"\x12\x34\x56\x78", wei=1)
+        world.call(RICH.address, world.market, b"\x12\x34\x56\x78", wei=1)
 
 
 # ---- stakes ------------------------------------------------------------------------------------------------------------

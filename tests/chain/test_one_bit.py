@@ -46,7 +46,7 @@ def test_no_neighbour_of_a_certified_batch_settles() -> None:
         nonlocal tried
         tried += 1
         try:
-            world.raw(bytes(19) + b"\1", world.abi.call("settle", batch_id, root, packed, c))
+            world.call(bytes(19) + b"\1", world.market, world.abi.call("settle", batch_id, root, packed, c))
         except Refused:
             return
         raise AssertionError(f"settled: batch {batch_id}, root {root.hex()}, payload {packed.hex()}, {c}")

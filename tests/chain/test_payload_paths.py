@@ -12,7 +12,7 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from chain.evm_world import HUNTED, LAMBDA_BPS, PHASES, STAKE, Refused, World, hexed, refusal_of
+from chain.evm_world import HUNTED, LAMBDA_BPS, PHASES, STAKE, World, refusal_of
 from chain.market_model import Model
 from edgora.adapters.chain.contract_abi import Interface
 from edgora.contracts import build
@@ -52,15 +52,11 @@ class Plain:
         self.world = world
         deployer = SigningKey.derived("plain deployer").address
         world.fund(deployer)
-        self.address = world.evm.deploy(hexed(deployer), bytes.fromhex(contract["evm"]["bytecode"]["object"]))
+        self.address = world.deploy(deployer, bytes.fromhex(contract["evm"]["bytecode"]["object"]))
 
     def read(self, payload: bytes, sections: list[bool], locks: list[bool]) -> tuple:
         data = self.abi.call("read", payload, SERVERS, LAMBDA_BPS, sections, locks)
-        try:
-            answer = self.world.evm.message_call(hexed(bytes(20)), self.address, data, is_static=True)
-        except RuntimeError as error:
-            found = bytes.fromhex(str(error).split("output: 0x")[1].split(" ")[0])
-            raise Refused(self.abi.refusal(found).rule, (int.from_bytes(found[4:], "big"),)) from None
+        answer = self.world.call(bytes(20), self.address, data, static=True, abi=self.abi).output
         return self.abi.result("read", answer)[0]
 
 

@@ -19,7 +19,6 @@ from chain.evm_world import (
     UNBOND_DELAY_S,
     Refused,
     World,
-    hexed,
     refusal_of,
 )
 from chain.test_invariants import OFFERS, UES, ContractMachine, ues
@@ -160,9 +159,7 @@ def test_lying_quorum_cannot_spend_in_another_region(world: World, neighbour: Wo
 
 
 def test_region_is_where_its_parameters_say_and_has_their_values(world: World) -> None:
-    code = bytes(world.evm.get_code(hexed(world.market)) or b"")
-    expected = region_code(world.shared, world.parameters)
-    assert (code[: len(expected)], code[len(expected) :].strip(b"\0")) == (expected, b"")
+    assert world.code(world.market) == region_code(world.shared, world.parameters)
     assert world.view("params") == world.parameters[1:]
     assert world.view("domainSeparator") == world.domain.separator
 
@@ -283,7 +280,7 @@ def test_move_leads_only_into_a_region_that_pays_out_again(world: World) -> None
     """A clone that somebody else made runs the shared code with any delay that he likes."""
     ue = world.ue("ue")
     trap, own = SigningKey.derived("trap").address, World(deployer="another").market
-    world.code_at(trap, region_code(world.shared, world.parameters._replace(exit_delay_s=2**39)))
+    world.set_code(trap, region_code(world.shared, world.parameters._replace(exit_delay_s=2**39)))
     for place in (trap, own, world.market, world.shared, ue.address, bytes(20)):
         with pytest.raises(Refused, match="RegionsWrongPlace"):
             world.send(ue, "requestMove", place)

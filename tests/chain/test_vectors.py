@@ -47,6 +47,7 @@ def contract_accepts(world: World, vector: CertificateVector) -> bool:
     return refused is None and world.view("verifyTask", *arguments, batch.task_root, 0, 1, []) is True
 
 
+@pytest.mark.slow
 def test_certificates(worlds: dict[int, World]) -> None:
     consortia = {size: world.quorum for size, world in worlds.items()}
     markets = {size: world.market for size, world in worlds.items()}
@@ -92,7 +93,7 @@ def test_exits(worlds: dict[int, World], nonce: int) -> None:
     world = worlds[4]
     ue = world.ue(f"exit ue {nonce}", wei=1)
     slot = int.from_bytes(keccak(bytes(12) + ue.address + (7).to_bytes(32, "big")), "big")
-    world.evm.insert_account_storage("0x" + world.market.hex(), slot, 1 | nonce << 232)
+    world.set_storage(world.market, slot, 1 | nonce << 232)
     exit_ = Exit(nonce, world.now + 100)
     digest = exit_.digest(world.domain)
     for vector in sorted(signature_vectors(ue, digest), key=lambda v: v.valid):
