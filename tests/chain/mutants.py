@@ -8,12 +8,13 @@ contract does not.
 import contextlib
 import io
 import json
+import multiprocessing
 import os
 import subprocess
 import sys
 import tempfile
 import threading
-from concurrent.futures import Executor, ThreadPoolExecutor
+from concurrent.futures import Executor, ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
@@ -21,7 +22,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import pytest
 
 from edgora.contracts import build
-from support.checks.planted import JOBS, Edit, edited, processes, results
+from support.checks.planted import JOBS, Edit, edited, results
 
 HERE = Path(__file__).resolve().parent
 BATTERY = (
@@ -33,7 +34,19 @@ BATTERY = (
     "test_payload_paths.py",
     "test_invariants.py",
 )
-SETTINGS = {**build.SETTINGS, "optimizer": {"enabled": False}}  # it takes nearly half of the compiler's time
+# The optimiser, and the comments that say where each instruction is from, take most of the compiler's time.
+SETTINGS = {**build.SETTINGS, "optimizer": {"enabled": False}, "debug": {"debugInfo": []}}
+# The tests' libraries take longer to import than most mutants take to fail. None of these reads the contract's artifact.
+PRELOADED = [
+    "__main__",
+    "edgora.adapters.chain.libraries",
+    "edgora.compute.sandbox",
+    "edgora.lab.protocol_sim.market.actors",
+    "edgora.node.duties.audit_chain",
+    "eth.vm.forks",
+    "fastapi",
+    "hypothesis.stateful",
+]
 SOUND, SOUND_REGIONS = "no mutant", "no mutant of regions"
 # One process compiles many: the first of them takes twice as long as the others.
 COMPILER = """
@@ -226,40 +239,55 @@ def artifact(sources: dict[str, str], name: str) -> str:
     return build.artifact_text(answer, source, name)
 
 
-class _Failed:
-    """A plugin of pytest that keeps the first failure."""
+class _Search:
+    """A plugin of pytest that runs first the tests that are likely to fail soon, and keeps the first failure."""
 
-    name: str | None = None
+    def __init__(self, mutant: str) -> None:
+        self._words = set(mutant.split())
+        self._is_of_ending = mutant in MUTANTS and MUTANTS[mutant].module == ENDING
+        self.name: str | None = None
+
+    @pytest.hookimpl(trylast=True)
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        def rank(item: pytest.Item) -> tuple[bool, bool, int]:
+            is_elsewhere = (item.path.name == "test_ending.py") != self._is_of_ending
+            shared_words = self._words.intersection(item.name.partition("[")[0].split("_"))
+            return item.get_closest_marker("slow") is not None, is_elsewhere, -len(shared_words)
+
+        items.sort(key=rank)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.failed and self.name is None:
             self.name = report.nodeid.rpartition("::")[2]
 
 
-def killer(text: str, *, regions: bool) -> str | None:
+def killer(mutant: str, text: str, *, regions: bool) -> str | None:
     """The test that fails with this artifact, if one does. Changes this process: it wants one of its own."""
     variable, battery = ("EDGORA_TEST_SHARED", ["test_regions.py"]) if regions else ("EDGORA_TEST_ARTIFACT", BATTERY)
-    failed = _Failed()
+    search = _Search(mutant)
     said = io.StringIO()
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file, contextlib.redirect_stdout(said):
         print(text, file=file, flush=True)
         os.environ[variable] = file.name
-        code = pytest.main(["-xq", "-p", "no:cacheprovider", *(str(HERE / name) for name in battery)], [failed])
+        files = [str(HERE / name) for name in battery]
+        code = pytest.main(["-xq", "--tb=line", "-p", "no:cacheprovider", *files], [search])
     if code not in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}:
         raise RuntimeError(f"the tests did not run\n{said.getvalue()}")
-    return failed.name
+    return search.name
 
 
 def hunt(name: str, sources: dict[str, str], pool: Executor) -> str | None:
     changed = mutate(MUTANTS[name], sources) if name in MUTANTS else sources
     regions = name == SOUND_REGIONS or (name in MUTANTS and MUTANTS[name].module == REGIONS)
     text = artifact(changed, "Regions" if regions else "Settlement")
-    return pool.submit(killer, text, regions=regions).result()
+    return pool.submit(killer, name, text, regions=regions).result()
 
 
 def main(names: list[str]) -> int:
     sources = build.read_sources()
-    with processes() as pool, ThreadPoolExecutor(JOBS) as threads:
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload(PRELOADED)
+    with ProcessPoolExecutor(JOBS, context, max_tasks_per_child=1) as pool, ThreadPoolExecutor(JOBS) as threads:
         running = {
             threads.submit(hunt, name, sources, pool): name for name in names or (SOUND, SOUND_REGIONS, *MUTANTS)
         }
