@@ -226,8 +226,10 @@ def artifact(sources: dict[str, str], name: str) -> str:
         _own.compiler = subprocess.Popen(
             ["node", "-e", COMPILER], cwd=HERE, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
-    contents = {name: {"content": text} for name, text in sources.items()}
     source = f"src/{name}.sol"
+    # Asked for the trees of all files, solc also compiles all their contracts. The other one would double its time.
+    others = set(build.SOURCES.values()) - {source}
+    contents = {file: {"content": text} for file, text in sources.items() if file not in others}
     wanted = {"*": {"": ["ast"]}, source: {name: build.SETTINGS["outputSelection"]["*"]["*"]}}
     settings = {**SETTINGS, "outputSelection": wanted}
     question = json.dumps({"language": "Solidity", "sources": contents, "settings": settings})
