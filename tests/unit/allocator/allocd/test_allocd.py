@@ -194,8 +194,9 @@ async def test_of_a_backlog_only_the_newest_is_computed(bus: MemoryBus) -> None:
 
 async def test_a_policy_that_fails_is_named(bus: MemoryBus) -> None:
     async with serving(AllocatorWorker(bus, 3, ThreadEngine(Fails()), now_ms=lambda: 1_000)):
-        await ask(bus, 4)
-        (answer,) = await answers(bus, 1)
+        with pytest.warns(UserWarning, match="policy fails failed in round 4"):  # noqa: PT031 - a thread warns, in either step
+            await ask(bus, 4)
+            (answer,) = await answers(bus, 1)
     assert isinstance(answer, Skipped)
     assert answer.reason.code == "FAILED"
     assert "ZeroDivisionError('by my policy')" in answer.reason.subject
