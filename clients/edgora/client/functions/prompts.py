@@ -1,4 +1,4 @@
-"""Where text may still be that Python ran without keeping it: in a timed cell, after `-c`, or from standard input.
+"""Where text may still be that Python ran without keeping it: in a timed cell, in `code.interact`, after `-c`, or from standard input.
 
 All of these are guesses. `sources` takes a definition from them only if it compiles to the code that is running.
 """
@@ -22,7 +22,7 @@ _CLAUSES = ("else:", "else ", "elif ", "except:", "except ", "except*", "finally
 
 def typed_statements(word: str) -> Iterator[str]:
     """Yield the statements that contain `word`, the newest first."""
-    for read in (_command, _cells, _redirected, _piped):
+    for read in (_command, _cells, _history, _redirected, _piped):
         lines = read().replace("\r\n", "\n").split("\n")
         starts = [number for number, line in enumerate(lines) if line[:1].strip() not in {"", "#"}]
         ends = [*starts[1:], len(lines)]
@@ -55,6 +55,15 @@ def _cells() -> str:
     """IPython keeps the source of a cell, but not of what runs under `%time` or `%timeit`."""
     shell = sys.modules["IPython"].get_ipython() if "IPython" in sys.modules else None
     return _TIMING.sub("", "\n".join(shell.history_manager.input_hist_raw)) if shell else ""
+
+
+def _history() -> str:
+    """The prompt of `code.interact` keeps no source."""
+    readline = sys.modules.get("readline")
+    if readline is None:
+        return ""
+    numbers = range(1, readline.get_current_history_length() + 1)
+    return "\n".join(readline.get_history_item(number) or "" for number in numbers)
 
 
 def _redirected() -> str:

@@ -117,8 +117,8 @@ def _texts(function: FunctionType) -> Iterator[str]:
     code = function.__code__
     if lines := linecache.getlines(code.co_filename, function.__globals__):
         yield "".join(lines)
-    with suppress(OSError, TypeError):  # this reads a changed file again, and knows the prompt
-        yield "".join(inspect.findsource(code)[0])
+    with suppress(OSError, TypeError):  # this reads a changed file again, and knows the prompt if it gets the function
+        yield "".join(inspect.findsource(function)[0])
     if code.co_filename.startswith("<"):
         yield from typed_statements(code.co_name.strip("<>"))
 

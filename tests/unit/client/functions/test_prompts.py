@@ -3,8 +3,11 @@
 import os
 import platform
 import pty
+import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -36,8 +39,8 @@ print("got", call(lambda: (f(), g(), step(0), Pair(1), Pair(1).total())))
 EXPECTED = "got (11, 9, 7, Pair(a=1), 4)"
 
 
-def python(*args, **options) -> str:
-    env = os.environ | {"PYTHONPATH": str(Path(__file__).parent), "TERM": "dumb", "PYTHONUNBUFFERED": ""}
+def python(*args, term="dumb", **options) -> str:
+    env = os.environ | {"PYTHONPATH": str(Path(__file__).parent), "TERM": term, "PYTHONUNBUFFERED": ""}
     done = subprocess.run([sys.executable, *args], env=env, stderr=subprocess.STDOUT, check=False, **options)
     return (done.stdout or b"").decode()
 
@@ -60,17 +63,31 @@ def test_from_a_pipe() -> None:
 
 
 @pytest.mark.slow
-def test_at_the_prompt(tmp_path, monkeypatch) -> None:
+@pytest.mark.parametrize(
+    ("args", "term"),
+    [(["-q"], "dumb"), (["-q"], "xterm"), (["-m", "code", "-q"], "dumb")],
+    ids=["basic", "default", "code.interact"],
+)
+def test_at_the_prompt(tmp_path, monkeypatch, args, term) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))  # for the history
+    monkeypatch.setenv("COLUMNS", "200")
+    monkeypatch.setenv("LINES", "50")
+    typed = f"\x1b[200~{SESSION}\x1b[201~\r" if term == "xterm" else SESSION  # pasted, or it is indented again
     keyboard, terminal = pty.openpty()
-    os.write(keyboard, f"{SESSION}exit()\n".encode())
-    python("-q", stdin=terminal, stdout=terminal)
-    os.close(terminal)
-    screen = b""
-    with open(keyboard, "rb", buffering=0) as output, pytest.raises(OSError):  # noqa: PT012 - a terminal ends so
-        while chunk := output.read(4096):
-            screen += chunk
-        raise OSError
+    screen = bytearray()
+
+    def type_and_watch() -> None:
+        steps = [(rb">>> ", typed), (rb"(?s)(got \(\d|Traceback).*>>> ", "exit()\r")]
+        with suppress(OSError):  # a terminal ends so
+            while chunk := os.read(keyboard, 4096):
+                screen.extend(chunk)
+                if steps and re.search(steps[0][0], screen):  # the default prompt drops what is typed before it shows
+                    os.write(keyboard, steps.pop(0)[1].encode())
+
+    with ThreadPoolExecutor() as threads, open(terminal, "rb"):
+        threads.submit(type_and_watch)
+        python(*args, term=term, stdin=terminal, stdout=terminal)
+    os.close(keyboard)
     assert EXPECTED in screen.decode()
 
 
