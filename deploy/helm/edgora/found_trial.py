@@ -23,10 +23,12 @@ REQUEST_S = 60
 
 def api_server(namespace: str, credentials: Path) -> httpx2.Client:
     host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+    trust = ssl.create_default_context(cafile=credentials / "ca.crt")
+    trust.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the authorities of older clusters lack extensions
     return httpx2.Client(
         base_url=httpx2.URL(scheme="https", host=host, port=port, path=f"/api/v1/namespaces/{namespace}/"),
         headers={"Authorization": f"Bearer {(credentials / 'token').read_text('ascii')}"},
-        verify=ssl.create_default_context(cafile=credentials / "ca.crt"),
+        verify=trust,
         timeout=REQUEST_S,
         trust_env=False,  # no proxy knows that address
     )

@@ -54,6 +54,7 @@ class Cluster:
         self._api = f"https://{f'[{host}]' if ':' in host else host}:{os.environ['KUBERNETES_SERVICE_PORT']}"
         self._namespace, self._token, self._urls = namespace, credentials / "token", urls
         trust = ssl.create_default_context(cafile=credentials / "ca.crt")
+        trust.verify_flags &= ~ssl.VERIFY_X509_STRICT  # the authorities of older clusters lack extensions
         self._opener = build_opener(ProxyHandler({}), HTTPSHandler(context=trust))
 
     def _read(self, url: str, **how: Any) -> Any:

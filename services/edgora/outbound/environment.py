@@ -122,6 +122,8 @@ def tls_context() -> ssl.SSLContext:
 @cache  # loading takes 30 ms, too long for 1,000 clients to repeat
 def _load_authorities(settings: tuple[str, ...]) -> ssl.SSLContext:
     context = httpx2.create_ssl_context(trust_env=False)
+    if any(settings):
+        accept_private_authorities(context)
     for setting in dict.fromkeys(filter(None, settings)):  # they often name the same file
         variable = CA_VARIABLES[settings.index(setting)]
         try:
@@ -138,3 +140,8 @@ def _load_authorities(settings: tuple[str, ...]) -> ssl.SSLContext:
             fix = "name a file with your authority's certificate in PEM, or unset the variable"
             raise Refused(f"{variable} is {setting}, which {cause}", field=variable, fix=fix) from None
     return context
+
+
+def accept_private_authorities(context: ssl.SSLContext) -> None:
+    """Stop demanding the extensions that `openssl req -x509` leaves out. Signatures, names and dates are still checked."""
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT

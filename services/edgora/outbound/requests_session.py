@@ -9,6 +9,7 @@ import requests
 from requests.adapters import BaseAdapter
 
 from edgora.outbound.clients import Transport, describe, http_client
+from edgora.outbound.environment import accept_private_authorities
 
 
 def requests_session() -> requests.Session:
@@ -55,6 +56,8 @@ def _own_context(verify: bool | str, cert: str | tuple[str, str] | None) -> ssl.
     if not isinstance(verify, str) and cert is None:
         return None
     context = ssl.create_default_context(cafile=verify if isinstance(verify, str) else None)
+    if isinstance(verify, str):
+        accept_private_authorities(context)
     if cert is not None:
         context.load_cert_chain(*([cert] if isinstance(cert, str) else cert))
     return context

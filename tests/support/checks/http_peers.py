@@ -125,6 +125,7 @@ def forget_settings(monkeypatch: pytest.MonkeyPatch) -> None:
 
 class Certificates(NamedTuple):
     authority: Path
+    """It names no usage of its key, like one that `openssl req -x509` makes."""
     certificate: Path
     """For `FAR` and 127.0.0.1."""
     key: Path
@@ -136,9 +137,8 @@ class Certificates(NamedTuple):
         now, day = dt.datetime.now(dt.UTC), dt.timedelta(days=1)
         issuer, subject = (x509.Name.from_rfc4514_string(f"CN={name}") for name in ("private", FAR))
         names = x509.SubjectAlternativeName([x509.DNSName(FAR), x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
-        signs = x509.KeyUsage(*(usage == 5 for usage in range(9)))  # certificates only
         for path, name, holder, extensions in (
-            (made.authority, issuer, signer, [x509.BasicConstraints(ca=True, path_length=None), signs]),
+            (made.authority, issuer, signer, [x509.BasicConstraints(ca=True, path_length=None)]),
             (made.certificate, subject, key, [names]),
         ):
             builder = x509.CertificateBuilder(
