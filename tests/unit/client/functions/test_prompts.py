@@ -72,16 +72,19 @@ def test_at_the_prompt(tmp_path, monkeypatch, args, term) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))  # for the history
     monkeypatch.setenv("COLUMNS", "200")
     monkeypatch.setenv("LINES", "50")
-    typed = f"\x1b[200~{SESSION}\x1b[201~\r" if term == "xterm" else SESSION  # pasted, or it is indented again
+    # The default prompt drops what is typed before it shows, and indents again what is not pasted.
+    typing = (
+        [(rb">>> ", f"\x1b[200~{SESSION}\x1b[201~"), (rb"print", "\r")] if term == "xterm" else [(rb">>> ", SESSION)]
+    )
     keyboard, terminal = pty.openpty()
     screen = bytearray()
 
     def type_and_watch() -> None:
-        steps = [(rb">>> ", typed), (rb"(?s)(got \(\d|Traceback).*>>> ", "exit()\r")]
+        steps = [*typing, (rb"(?s)(got \(\d|Traceback).*>>> ", "exit()\r")]
         with suppress(OSError):  # a terminal ends so
             while chunk := os.read(keyboard, 4096):
                 screen.extend(chunk)
-                if steps and re.search(steps[0][0], screen):  # the default prompt drops what is typed before it shows
+                if steps and re.search(steps[0][0], screen):
                     os.write(keyboard, steps.pop(0)[1].encode())
 
     with ThreadPoolExecutor() as threads, open(terminal, "rb"):
