@@ -9,7 +9,7 @@ from msgspec import DecodeError, Raw
 from numpy.typing import NDArray
 
 from edgora.client.model_tools import TensorInfo, check_shape
-from edgora.wire.encoding.json_arrays import NOT_FINITE, UnevenItems, to_array
+from edgora.wire.encoding.json_arrays import NOT_FINITE, to_array
 from edgora.wire.errors import Refused
 
 _LENGTH_BYTES = 4
@@ -23,9 +23,6 @@ def from_json(
     wanted = np.dtypes.StringDType() if dtype == "str" else np.dtype(dtype)
     try:
         array = _shaped(name, to_array(data, wanted), shape)
-    except UnevenItems:
-        detail = f"one item of {name!r} is far longer than the others"
-        raise Refused(detail, field="inputs", fix="send that item in a request of its own") from None
     except FloatingPointError:
         raise Refused(f"{name!r} has a number that is too large for {dtype}", field="inputs") from None
     except ValueError, OverflowError, DecodeError:

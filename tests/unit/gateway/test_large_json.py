@@ -1,8 +1,11 @@
 """Large JSON gives what a parser gives, and a wrong body is refused in a fraction of a parser's memory."""
 
 import json
+import locale
 import math
+import shutil
 import struct
+import subprocess
 import tracemalloc
 
 import numpy as np
@@ -143,8 +146,34 @@ def test_a_product_that_overflows_says_so():
     assert matmul.from_file(file) == output
 
 
-def test_texts_of_uneven_length_are_read_or_refused_for_that():
+def test_texts_of_uneven_length_are_read():
     texts = ["a"] * 3_000 + ["b" * 9_000] + ["c"] * 3_000
     assert read(json.dumps(texts).encode(), "str").tolist() == texts
-    with pytest.raises(Refused, match="one item of 'x' is far longer than the others"):
-        read(json.dumps([["a", "b"]] * 22_000 + [["a", "b" * 90_000]]).encode(), "str")
+    rows = [["a", "b"]] * 22_000 + [["a", "b" * 90_000]]
+    assert read(json.dumps(rows).encode(), "str").tolist() == rows
+
+
+@pytest.mark.parametrize("text", ['\\",[', '",]', "\\\\"])
+def test_an_escape_may_lie_anywhere_in_a_long_array(text):
+    for shift in range(12):
+        texts = ["a" * shift, *[text] * 9_000]
+        assert read(json.dumps(texts).encode(), "str").tolist() == texts
+
+
+def test_white_space_may_be_long():
+    space = b" " * 5 * PIECE_BYTES
+    assert read(b"[%b]" % space, "int32").shape == (0,)
+    assert read(b"[%b[1]%b,[2]%b]" % (space, space, space), "int32").tolist() == [[1], [2]]
+
+
+@pytest.mark.skipif(not shutil.which("localedef"), reason="needs glibc to make a locale")
+def test_a_locale_with_a_decimal_comma_changes_no_number(tmp_path, monkeypatch):
+    (tmp_path / "source").write_text('LC_NUMERIC\ndecimal_point ","\nthousands_sep ""\ngrouping -1\nEND LC_NUMERIC\n')
+    subprocess.run(["localedef", "-c", "-i", tmp_path / "source", tmp_path / "comma"], capture_output=True, check=False)
+    monkeypatch.setenv("LOCPATH", str(tmp_path))
+    numbers, before = [n + 0.25 for n in range(9_000)], locale.setlocale(locale.LC_NUMERIC)
+    locale.setlocale(locale.LC_NUMERIC, "comma")
+    try:
+        assert read(json.dumps(numbers).encode(), "float64").tolist() == numbers
+    finally:
+        locale.setlocale(locale.LC_NUMERIC, before)

@@ -87,7 +87,7 @@ class LongList:
                     items = [_decode(piece, self._item_kind)]
             else:
                 with _inside("", index):
-                    items = msgspec.convert(piece, prepared(kind))
+                    items = msgspec.json.decode(piece, type=prepared(kind))
             yield items
             index += len(items)
 

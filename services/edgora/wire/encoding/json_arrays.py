@@ -1,19 +1,23 @@
-"""Reads a long array of JSON with ijson, some thousands of values at a time. This needs numpy."""
+"""Reads a long array of JSON, some hundreds of values at a time. This needs numpy.
+
+numpy finds the commas between the items, and msgspec parses what lies between some of them. So a number is the same as
+in a short array. A streaming parser such as ijson leaves numbers to C's `strtod`, which follows the locale.
+"""
 
 import math
 import re
 from collections.abc import Iterator, Mapping
 from functools import reduce
-from itertools import groupby, islice
 from operator import iadd
+from types import NoneType
 from typing import Any, Final
 
 import numpy as np
-from msgspec import Raw, ValidationError, json
+from msgspec import Raw, json
 from numpy.typing import NDArray
 
 from edgora.foundation.decoding import prepared
-from edgora.wire.encoding.large_json import PIECE_BYTES, few_items, has_many_values, is_array, is_object
+from edgora.wire.encoding.large_json import PIECE_BYTES, is_array, is_object
 
 NOT_FINITE: Final[Mapping[str, Any]] = {"Infinity": np.isposinf, "-Infinity": np.isneginf, "NaN": np.isnan}
 """JSON has no such numbers. These texts are those of protobuf's JSON, and numpy and JavaScript read them."""
@@ -21,73 +25,74 @@ _JSON_TYPES: Final[Mapping[str, set[type]]] = {"f": {int, float}, "i": {int}, "u
 """By numpy's kind of type."""
 _CHUNK_BYTES: Final = 2**11
 """With more short rows at a time, Python's garbage collector would run often."""
-_ENDLESS_NUMBER: Final = re.compile(rb"(?<![0-9])[0-9]{640}")
-"""ijson 3.6 crashes the process on an integer that `int` refuses for its length, unless it has `use_float`."""
-_WITH_DECIMALS: Final = json.Encoder(decimal_format="number")
+_WINDOW_BYTES: Final = 2**15
+"""So much is searched for commas at once."""
+_COMMA: Final = 2
+_QUOTE: Final = 3
+_MARKS: Final = bytes(
+    {"[": 1, "{": 1, "]": 255, "}": 255, ",": _COMMA, '"': _QUOTE}.get(chr(byte), 0) for byte in range(256)
+)
+"""As an int8, a bracket's mark is its change of the depth."""
+_NOT_BLANK: Final = re.compile(rb"\S")
 
 
-class UnevenItems(ValidationError):
-    """The array may be valid, but cannot be read within bounded memory."""
+def pieces(array: Raw) -> Iterator[bytes | Raw]:
+    """Yield the items of a valid array: small ones together as the text of an array, and each large one alone as `Raw`."""
+    text, start = memoryview(array), 0
+    for commas in _item_ends(text):
+        is_large = np.diff(commas, prepend=start) > PIECE_BYTES
+        is_cut = np.diff(commas // _CHUNK_BYTES, prepend=start // _CHUNK_BYTES) > 0
+        is_cut |= np.append(is_large[1:], True)
+        for end, is_alone in zip(commas[is_cut].tolist(), is_large[is_cut].tolist(), strict=True):
+            part, start = text[start + 1 : end], end
+            if is_alone and _NOT_BLANK.search(part):
+                yield json.decode(part, type=prepared(Raw))
+            else:
+                yield b"".join((b"[", part, b"]"))
 
 
-def pieces(array: Raw) -> Iterator[list[Any] | Raw]:
-    """Yield the items of a valid array: in lists, or one by one and unparsed if they are large. Raises ValidationError."""
-    has_few_texts = b'"' in (text := bytes(array)) and not has_many_values(text)  # these may differ much in length
-    del text  # or each level of nesting would keep a copy
-    rows = json.decode(array, type=prepared(list[Raw])) if has_few_texts else few_items(array)
-    if not rows or max(map(len, rows)) <= PIECE_BYTES:
-        yield from _small_items(memoryview(array))
-        return
-    for is_large, group in groupby(rows, lambda row: len(row) > PIECE_BYTES):
-        alike = list(group)
-        yield from alike if is_large else _small_items(memoryview(json.encode(alike)))
+def _item_ends(text: memoryview) -> Iterator[NDArray[np.intp]]:
+    """Yield the positions of the commas between an array's items, some at a time, and last that of its closing bracket."""
+    start = depth = quotes = 0
+    while start < len(text):
+        window = bytes(text[start : start + _WINDOW_BYTES])
+        if b"\\" in window:  # an escape that the window cuts in two is left to the next one
+            window = window.replace(b"\\\\", b"__").replace(b'\\"', b"__").removesuffix(b"\\")
+        marks = np.frombuffer(window.translate(_MARKS), np.int8)
+        places = np.flatnonzero(marks != 0)
+        if quotes % 2 or b'"' in window:
+            places = places[(np.cumsum(marks[places] == _QUOTE) + quotes) % 2 == 0]
+            quotes += window.count(b'"')
+        marks = marks[places]
+        steps = marks * (marks < _COMMA)
+        places = places[(marks == _COMMA) & (np.cumsum(steps, dtype=np.int32) == 1 - depth)]
+        if len(places):
+            yield start + places
+        start, depth = start + len(window), depth + int(steps.sum())
+    yield np.array([len(text) - 1])
 
 
-def _small_items(text: memoryview, *, use_float: bool = True) -> Iterator[list[Any]]:
-    """ijson builds an item whole, and reads an unfinished text anew with each chunk. So the size of an item is limited."""
-    import ijson
-
-    start, last_item, lists, most_bytes = 0, 0, 0, 4 * PIECE_BYTES + len(text) // 64
-
-    def chunks() -> Iterator[bytes]:
-        nonlocal start
-        while start < len(text) and start - last_item <= most_bytes:
-            size = max(_CHUNK_BYTES, (start - last_item) // 2)  # or a long item would take quadratic time
-            yield bytes(text[start : (start := start + size)])
-
-    items = ijson.items(ijson.from_iter(chunks()), "item", use_float=use_float)  # `items_coro` takes thrice as long
-    try:
-        for _, of_chunk in groupby(items, lambda _: start):
-            last_item = start
-            piece = list(of_chunk)
-            yield piece if use_float else json.decode(_WITH_DECIMALS.encode(piece))
-            lists += 1
-    except ijson.JSONError, ArithmeticError, ValidationError:
-        if start - last_item > most_bytes:
-            raise UnevenItems("One item is far longer than the others") from None
-        if not use_float or _ENDLESS_NUMBER.search(text):
-            raise ValidationError("Number out of range") from None
-        yield from islice(_small_items(text, use_float=False), lists, None)  # `use_float` refuses integers from 2^63
-
-
-def to_array(data: Any, wanted: np.dtype[Any]) -> NDArray[Any]:
+def to_array(data: Any, wanted: np.dtype[Any], *, nulls: bool = False) -> NDArray[Any]:
     """Convert nested lists, or an unparsed value. Raises ValueError, where numpy would round a fraction or accept `null`.
 
-    Raises ArithmeticError for a number that is too large for the type.
+    Raises ArithmeticError for a number that is too large for the type. With `nulls`, a float is a number or `null`,
+    which becomes NaN.
     """
     if not isinstance(data, Raw):
-        return _converted(data, wanted)
+        return _converted(data, wanted, nulls)
     most = min(bytes(data).count(b",") + 1, len(data) // (3 if wanted.kind == "T" else 2) + 1)
-    shape = _fill(flat := np.empty(most, wanted), data)
+    shape = _fill(flat := np.empty(most, wanted), data, nulls)
     return flat[: math.prod(shape)].reshape(shape)
 
 
-def _converted(data: Any, wanted: np.dtype[Any]) -> NDArray[Any]:
+def _converted(data: Any, wanted: np.dtype[Any], nulls: bool) -> NDArray[Any]:
     flat, shape = [data], list[int]()
     while (types := set(map(type, flat))) == {list}:  # numpy is far slower for short rows
         [length] = set(map(len, flat))
         flat, shape = reduce(iadd, flat, []), [*shape, length]
-    if wanted.kind == "f" and str in types and all(one in NOT_FINITE for one in flat if isinstance(one, str)):
+    if nulls:
+        types.discard(NoneType)
+    elif wanted.kind == "f" and str in types and all(one in NOT_FINITE for one in flat if isinstance(one, str)):
         types.remove(str)
     if not types <= _JSON_TYPES[wanted.kind]:
         raise ValueError("a value has another type")
@@ -97,19 +102,20 @@ def _converted(data: Any, wanted: np.dtype[Any]) -> NDArray[Any]:
         return values.astype(wanted, copy=False).reshape(shape)
 
 
-def _fill(flat: NDArray[Any], data: Any) -> tuple[int, ...]:
+def _fill(flat: NDArray[Any], data: Any, nulls: bool) -> tuple[int, ...]:
     """Put the values at the start of `flat`, and return their shape. Raises ValueError."""
     if isinstance(data, Raw) and is_array(data) and len(data) > 4 * PIECE_BYTES:
         length, rows = 0, set[tuple[int, ...]]()
         for piece in pieces(data):
             rest = flat[length * sum(map(math.prod, rows)) :]
-            count, *row = (1, *_fill(rest, piece)) if isinstance(piece, Raw) else _fill(rest, piece)
+            is_alone = isinstance(piece, Raw)
+            count, *row = (1, *_fill(rest, piece, nulls)) if is_alone else _fill(rest, json.decode(piece), nulls)
             length, rows = length + count, rows | {tuple(row)}
             if len(rows) > 1:
                 raise ValueError("the rows are not equally long")
         return length, *next(iter(rows), ())
     if isinstance(data, Raw) and is_object(data):
         raise ValueError("a value has another type")
-    values = _converted(json.decode(data) if isinstance(data, Raw) else data, flat.dtype)
+    values = _converted(json.decode(data) if isinstance(data, Raw) else data, flat.dtype, nulls)
     flat[: values.size] = values.reshape(-1)
     return values.shape

@@ -2,8 +2,7 @@
 
 Parsed, a value takes tens of times the memory of its text, and a parser stops all other threads until it is done. So a
 large body is either refused for its count of values, or read part by part. msgspec hands out the members of an object
-and the items of a short array unparsed, as `Raw`. ijson reads long arrays, in `json_arrays`. It does not count values or
-levels, because it fails on some numbers that msgspec skips, and takes quadratic time for a long text.
+and the items of a short array unparsed, as `Raw`. `json_arrays` reads long arrays.
 """
 
 import re

@@ -66,10 +66,6 @@ def test_a_large_document_gives_the_result_or_the_refusal_of_a_small_one(kind, i
         number = chance.choice(numbers)
         changed = text[: number.start()] + wrong + text[number.end() :]
         large, small = outcome(read, changed + PADDING), outcome(read, changed)
-        if wrong == b"1e999" and large != small:  # ijson does not tell the place
-            assert small[0].startswith((f"{large[0]}[", f"{large[0]}."))
-            assert large[1].endswith("number out of range")
-            continue
         # The syntax of a large one is checked first, so it may name a later fault.
         assert large == small or (large[0] == "$" and b"]" in wrong and isinstance(small, tuple))
 
@@ -144,7 +140,7 @@ WRONG = {
     "too many numbers": (instance("mta", "size"), ("[", "1,", "1]"), r"size must be numbers of the shape \(3,\)"),
     "a wrong last number": (instance("mta", "price"), ("[", "1,", "-1]"), r"price\[625000\] is -1"),
     "many rows": (instance("dpe", "gain"), ("[", "[1],", "[1]]"), r"shape \(312501, 1\)"),
-    "a long first row": (instance("dpe", "gain"), (f"[{[1] * 10**5},", "[],", "[]]"), "gain: one item is far longer"),
+    "a long first row": (instance("dpe", "gain"), (f"[{[1] * 10**5},", "[],", "[]]"), "gain must be a table"),
     "one long row": (instance("dpe", "gain"), ("[[", "1,", "1]]"), r"shape \(1, 625001\)"),
     "empty slots": (instance("baas", "slots"), ("[", "{},", "{}]"), "slots has 416667 entries"),
     "a wrong last slot": (instance("baas", "slots"), ("[", f"{SLOT},", f"{SLOT.replace('1', '0')}]"), r"\.d\[0\] is 0"),
