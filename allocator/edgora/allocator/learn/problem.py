@@ -43,6 +43,11 @@ def never_stop() -> bool:
     return False
 
 
+def format_figure(value: float) -> str:
+    """Return the value with four decimals, or with four significant digits if it is small."""
+    return f"{value:.4g}" if 0.0 < abs(value) < 0.01 else f"{value:.4f}"
+
+
 class Statistic(msgspec.Struct, frozen=True):
     """An estimate and its 95 % confidence interval. `low` and `high` are null if there was only one seed."""
 
@@ -51,7 +56,9 @@ class Statistic(msgspec.Struct, frozen=True):
     high: float | None
 
     def __str__(self) -> str:
-        return f"{self.mean:.4f}" if self.low is None else f"{self.mean:.4f} [{self.low:.4f}, {self.high:.4f}]"
+        if self.low is None or self.high is None:
+            return format_figure(self.mean)
+        return f"{format_figure(self.mean)} [{format_figure(self.low)}, {format_figure(self.high)}]"
 
 
 class Trained(msgspec.Struct, frozen=True, kw_only=True):

@@ -142,11 +142,11 @@ def solve(
     # The summary leaves out the lists, which are only in the file.
     summary = {key: value for key, value in msgspec.to_builtins(solution).items() if not isinstance(value, list)}
     papers.require_fields(f"the solution of {problem}", ("objective", "bound", "wall_s"), summary)
-    objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.6f}"
+    objective = "breaks a constraint" if summary["objective"] is None else f"objective {summary['objective']:.12g}"
     if "goal" in summary:
         objective += " (maximised)" if summary["goal"] == "max" else " (minimised)"
-    bound = "" if summary["bound"] is None else f", bound {summary['bound']:.6f}"
-    gap = "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4f} %"
+    bound = "" if summary["bound"] is None else f", bound {summary['bound']:.12g}"
+    gap = "" if summary.get("gap") is None else f", gap {100.0 * summary['gap']:.4g} %"
     how = STOPPED_BY.get(summary.get("status") or (summary.get("info") or {}).get("status", ""))
     stopped = f"; it {how}, so this is its best plan so far" if how else ""
     line = f"{solver}: {objective}{bound}{gap}, {summary['wall_s']:.2f} s{stopped}; written to {out}"
@@ -177,7 +177,7 @@ def score(
     report = definition.score(parsed, definition.load_solution(_read_file(solution, "--solution"), parsed))
     needed = ("solver", "objective", "slack", "problems", "holds")
     papers.require_fields(f"the {type(report).__name__} from {problem}'s score()", needed, dir(report))
-    verdict = "not feasible" if report.objective is None else f"feasible, objective {report.objective:.6f}"
+    verdict = "not feasible" if report.objective is None else f"feasible, objective {report.objective:.12g}"
     lines = [f"{report.solver}: {verdict}"]
     for constraint, slacks in report.slack.items():
         used = [slack for slack in slacks if slack is not None]
@@ -250,7 +250,7 @@ def _progress_reporter() -> Callable[[float, float | None], None]:
 
     def report(objective: float, bound: float | None) -> None:
         if is_due():
-            bound_text = "" if bound is None else f"  bound {bound:,.3f}"
-            progress.print(f"{time.monotonic() - started:6.1f} s  objective {objective:,.3f}{bound_text}")
+            bound_text = "" if bound is None else f"  bound {bound:,.9g}"
+            progress.print(f"{time.monotonic() - started:6.1f} s  objective {objective:,.9g}{bound_text}")
 
     return report

@@ -97,6 +97,7 @@ def evaluate(
     """
     limit_to_one_thread()
     from edgora.allocator import papers, registry
+    from edgora.allocator.learn.problem import format_figure
 
     papers.add_cwd_to_path()
     seed_numbers = seed_range(seeds)
@@ -106,10 +107,14 @@ def evaluate(
     )
     statistics = dict(result.metrics) if result.score is None else {**result.metrics, "score": result.score}
     rows = [
-        (name, f"{value.mean:.4f}", "" if value.low is None else f"{value.low:.4f} .. {value.high:.4f}")
+        (
+            name,
+            format_figure(value.mean),
+            " .. ".join(format_figure(x) for x in (value.low, value.high) if x is not None),
+        )
         for name, value in statistics.items()
     ]
-    rows += [(name, f"{value:.4f}", "") for name, value in result.scale.items()]  # the floor and the bound
+    rows += [(name, format_figure(value), "") for name, value in result.scale.items()]  # the floor and the bound
     first, last = result.seeds
     table = build_table(
         f"{problem} {result.policy}, seeds {first}..{last}, {result.slots} slots each, "
@@ -164,9 +169,11 @@ def policies(
 
 def _format_score(result: "PolicyResult") -> str:
     """Format the policy's name and score. If the problem defines no score, use its first metric."""
+    from edgora.allocator.learn.problem import format_figure
+
     name, value = next(iter(result.metrics.items()))
     if result.score is None:
-        return f"{result.policy} {name} {value:.4f}"
+        return f"{result.policy} {name} {format_figure(value)}"
     return f"{result.policy} {result.score}"
 
 
