@@ -173,8 +173,8 @@ class BaseProblem[SettingsT: msgspec.Struct, InstanceT: msgspec.Struct, PlanT](A
         objective, slack, problems = self._audit(instance, solution.plan)
         problems += claims.check_claim("objective", solution.objective, objective, _TOLERANCE)
         bound = solution.bound
-        if objective is not None and bound is not None and bound < objective - _TOLERANCE * abs(objective):
-            problems.append(f"bound is claimed {bound:.12g}, but the plan is worth {objective:.12g}")
+        if objective is not None and bound is not None:
+            problems += claims.check_bound(bound, objective, _TOLERANCE * abs(objective))
         return Score(
             problem=self.name,
             solver=solution.solver,

@@ -13,6 +13,7 @@ from numpy.typing import NDArray
 from edgora.allocator.formats.arrays import NotNegative, Seed
 from edgora.allocator.formats.files import write_json
 from edgora.allocator.solvers import Found
+from edgora.allocator.table import Table
 
 
 class Solution[PaperName](msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True, kw_only=True):
@@ -72,6 +73,23 @@ def checked_bound(found: Found, objective: float | None, tolerance: float) -> tu
     return objective, info
 
 
+def is_proven(found: Found, table: Table, worth: float, bound: float) -> bool:
+    """Whether a plan of the table is proven optimal. A user's policy has no status, so its bound alone may show it."""
+    return found.status != "numerical" and (
+        table.proves(worth, bound) or (found.status == "optimal" and bound <= worth)
+    )
+
+
+def check_bound(bound: float, reached: float, slack: float, *, sign: float = 1.0) -> list[str]:
+    """Return one error sentence if a plan's objective `reached` is beyond the bound by more than `slack`.
+
+    `sign` is -1 for a lower bound on a cost.
+    """
+    if sign * (reached - bound) <= slack:
+        return []
+    return [f"bound is claimed {format_value(bound)}, but a plan reaches {format_value(reached)}"]
+
+
 def check_claim(
     name: str, claimed: float | None, actual: float | None, tolerance: float, *, abs_tolerance: float = 0.0
 ) -> list[str]:
@@ -93,7 +111,8 @@ def check_claims(claimed: Any, true: Any, tolerance: float, at: str = "") -> lis
     elif isinstance(true, list) and isinstance(claimed, list) and len(true) == len(claimed):
         children = [(f"{at}[{k}]", *pair) for k, pair in enumerate(zip(claimed, true, strict=True))]
     else:
-        return check_claim(at, claimed, true, tolerance, abs_tolerance=tolerance)
+        # An objective may be tiny in its unit, and an absolute tolerance would then accept any claim.
+        return check_claim(at, claimed, true, tolerance, abs_tolerance=0.0 if at == "objective" else tolerance)
     return [sentence for path, claim, actual in children for sentence in check_claims(claim, actual, tolerance, path)]
 
 

@@ -3,7 +3,7 @@
     task,server,value,weight,room      a row for each pair that is allowed; tasks and servers may have names
     value[0],value[1],weight,room      a row for each task, a column for each server; `weight[0]` .. if weights differ
 
-A field `goal` may say `min` for costs. Names match by `name_key`.
+A field `goal` may say `min` for costs. Names match by `name_key`. In a matrix, `null` forbids a pair.
 
 JSON has the same fields as lists. The third layout is that of OR-Library's generalised assignment problems, numbers
 between white space: servers, tasks, all values and then all weights server by server, and each server's room. A file
@@ -14,7 +14,7 @@ import logging
 import math
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Any, Literal
 
@@ -24,7 +24,7 @@ from edgora.allocator.formats.arrays import LARGEST, Bools, Count, FieldRule, Fl
 from edgora.allocator.formats.files import read_instance
 from edgora.allocator.formats.long_lists import LongList
 from edgora.allocator.formats.spreadsheets import MAX_FILE_BYTES, PACKED, as_csv
-from edgora.allocator.table import REJECTED, Plan, Table
+from edgora.allocator.table import REJECTED, Plan, Table, resolution_of
 from edgora.allocator.view import RoundView
 from edgora.reading.names import check_spellings, name_key
 from edgora.reading.tables import read_whole
@@ -38,6 +38,10 @@ _MOST_MAXIMISED_TASKS = 60
 _MAX_PAIRS = 50_000_000
 """A table of rows may name few pairs of very many tasks and servers. This keeps its arrays within 400 MB each."""
 _VALUES, _SIZES = (-LARGEST, LARGEST), (0.0, LARGEST)
+_ROOM_TOLERANCE = 1e-9
+"""Weights that are not whole may exceed a room by this fraction, so that 0.1 and 0.2 fit into 0.3."""
+_JUMP = 100.0
+"""A regret that is this many times the next smaller one is probably meant to forbid its pair."""
 
 
 class PlainOptions(StrictStruct, frozen=True):
@@ -50,8 +54,8 @@ class PlainOptions(StrictStruct, frozen=True):
 
 
 class _Document(StrictStruct, frozen=True):
-    value: list[float | list[float]]
-    weight: list[float | list[float]]
+    value: list[float | list[float | None]]
+    weight: list[float | list[float | None]]
     room: list[float]
     task: list[int | str] | None = None
     server: list[int | str] | None = None
@@ -62,7 +66,13 @@ class _Document(StrictStruct, frozen=True):
 
 @dataclass(frozen=True, eq=False)
 class PlainInstance(RoundView):
-    """Arrays are (n,m), servers by tasks, but `room`. It has no times, so a policy sees no deadline."""
+    """Arrays are (n,m), servers by tasks, but `room`. It has no times, so a policy sees no deadline.
+
+    A `Table` lets a plan leave tasks out. If all must be placed, a pair's value in it is therefore a bonus minus the
+    pair's regret, which is how much worse it is than its task's best pair. No constant or unit of the file remains in
+    that. Leaving a task out then has the bonus as its regret, which only adds choices. So with any bonus, a bound on the
+    table is one on the instance, and an optimal plan of the table that places all tasks is optimal for the instance.
+    """
 
     value: Floats
     weight: Floats
@@ -71,28 +81,53 @@ class PlainInstance(RoundView):
     goal: Literal["max", "min"]
     places_all: bool
     """Whether a plan must place every task."""
-    insists: bool = False
-    """Whether `table` values one more task above any gain. Heuristics then hardly see the values, so it is a last resort."""
-
-    @cached_property
-    def _bonus(self) -> float:
-        """What `table` adds to each pair, so that a solver would rather place a task than leave it out."""
-        if not self.places_all:
-            return 0.0
-        gains = self._sign * self.value
-        spread = math.fsum(np.ptp(gains, axis=0)) if self.insists else float(np.ptp(gains))
-        return spread - float(gains.min()) + 1.0
 
     @property
-    def _sign(self) -> float:
+    def sign(self) -> float:
         return 1.0 if self.goal == "max" else -1.0
 
     @cached_property
-    def table(self) -> Table:
-        value = self._sign * self.value + self._bonus
+    def _gains(self) -> Table:
+        """The table of the file's own values, negated if they are costs."""
+        gain = self.sign * self.value
         if (self.weight == np.floor(self.weight)).all() and self.weight.sum() < 2**53:  # solvers are quicker with these
-            return Table(value, self.weight.astype(np.int64), self.room.astype(np.int64), self.allowed)
-        return Table(value, self.weight, self.room, self.allowed)
+            return Table(gain, self.weight.astype(np.int64), self.room.astype(np.int64), self.allowed)
+        return Table(gain, self.weight, self.room * (1.0 + _ROOM_TOLERANCE), self.allowed)
+
+    @cached_property
+    def _best_gains(self) -> Floats:
+        """Of each task (m,); 0 if it fits nowhere."""
+        best: Floats = self._gains.value.max(axis=0, where=self._gains.feasible, initial=-np.inf)
+        return np.where(np.isfinite(best), best, 0.0)
+
+    def _regrets(self) -> Floats:
+        return np.where(self._gains.feasible, self._best_gains - self._gains.value, 0.0)
+
+    @cached_property
+    def bonuses(self) -> list[float]:
+        """The bonuses to try until a plan places all tasks, ascending. A large one hides the differences between pairs.
+
+        The regrets are cut off at each jump, and at last not at all. Each cut has two bonuses: one that makes all pairs
+        below it worth taking, and one that values one more task above all their regrets together.
+        """
+        regrets = self._regrets()
+        steps = np.unique(regrets[regrets > 0.0])
+        if not len(steps):
+            return [1.0]
+        nearest = regrets.min(axis=0, where=regrets > 0.0, initial=np.inf)
+        steps = steps[steps >= np.quantile(nearest[np.isfinite(nearest)], 0.25, method="lower")]  # not at near ties
+        cuts = steps[np.append(steps[1:] > _JUMP * steps[:-1], True)].tolist()
+        sums = (math.fsum(regrets.max(axis=0, where=regrets <= cut, initial=0.0)) for cut in cuts)
+        return sorted({cut + more for cut, total in zip(cuts, sums, strict=True) for more in (cut, total)})
+
+    def table_with(self, bonus: float) -> Table:
+        regrets = self._regrets()
+        resolution = resolution_of(regrets, self._gains.feasible & (regrets < bonus))
+        return replace(self._gains, value=bonus - regrets, known_resolution=resolution)
+
+    @cached_property
+    def table(self) -> Table:
+        return self.table_with(self.bonuses[0]) if self.places_all else self._gains
 
     def objective(self, plan: Plan) -> float:
         """Return the sum of the file's values over the plan's pairs."""
@@ -101,11 +136,9 @@ class PlainInstance(RoundView):
 
     def bound(self, on_table: float) -> float:
         """Convert a bound on `table` to one on the objective: an upper one for `max`, a lower one for `min`."""
-        return self._sign * (on_table - self._bonus * self.m)
-
-    def on_table(self, bound: float) -> float:
-        """The inverse of `bound`."""
-        return self._sign * bound + self._bonus * self.m
+        if not self.places_all:
+            return on_table
+        return self.sign * math.fsum([*self._best_gains.tolist(), on_table, -self.bonuses[0] * self.m])
 
     @property
     def work(self) -> Floats:
@@ -143,7 +176,7 @@ def read_plain(data: bytes, options: PlainOptions) -> PlainInstance | None:
         text = read_whole(as_csv(data, "instance"), "instance", "$", MAX_FILE_BYTES)
     else:
         text = decode_text(data, "instance")
-    if re.fullmatch(r"\s*\d+\s+\d+\s[\d\s.+-]*", text):
+    if re.fullmatch(r"\s*\d+\s+\d+\s[\d\s.eE+-]*", text):
         return _read_or_library(text.split(), options)
     if not _names_our_columns(text):
         return None
@@ -171,7 +204,9 @@ def _is_matrix(rows: Sequence[object]) -> bool:
 
 def _array(name: str, values: Any, limits: tuple[float, float], *shape: int) -> Floats:
     axes = "ab"[: len(shape)]
-    return checked_array(name, values, FieldRule(axes, *limits), dict(zip(axes, shape, strict=True)))
+    return checked_array(
+        name, values, FieldRule(axes, *limits, allow_null=len(shape) == 2), dict(zip(axes, shape, strict=True))
+    )
 
 
 def _by_tasks(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
@@ -190,7 +225,9 @@ def _by_tasks(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:
         fix = "give each task one row, with a name of its own"
         raise Refused(f"{_WHAT}: the names in task do not match the {m} rows of values", field="task", fix=fix)
     value, weight = (np.broadcast_to(array.T, (n, m)).copy() for array in (value, weight))
-    return value, weight, room, np.ones((n, m), np.bool_)
+    allowed = ~(np.isnan(value) | np.isnan(weight))
+    value[~allowed] = weight[~allowed] = 0.0
+    return value, weight, room, allowed
 
 
 def _by_pairs(document: _Document) -> tuple[Floats, Floats, Floats, Bools]:

@@ -31,6 +31,8 @@ STOPPED_BY = {
     "numerical": "met numerical trouble",
 }
 """In words, the statuses with which a solver returns its best plan so far."""
+_RIVAL_S = 1.0
+"""A score tests a claimed bound against a plan of the problem's own solver, which gets this many seconds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +109,11 @@ class Search:
         """Record and report an improved plan, whose objective is `worth`. An interrupted search returns it."""
         self.best = found
         self.report(worth, found.bound)
+
+
+def rival_search() -> Search:
+    """Return the search in which a score looks for a plan that refutes a bound."""
+    return Search(deadline=time.monotonic() + _RIVAL_S)
 
 
 class Solver(Protocol):

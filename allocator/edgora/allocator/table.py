@@ -11,6 +11,7 @@ A plan is an int64 vector whose entry j is the server that executes task j, or -
 
 import math
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, cast
 
 import numpy as np
@@ -24,6 +25,12 @@ Weights = Ints | Floats
 REJECTED = -1
 """The plan entry for a task that is not assigned to any server."""
 
+PROOF = 1e-9
+"""The widest gap between a bound and a plan that counts as a proof, as a fraction of the plan's worth."""
+_RESOLUTION = 1e-5
+"""That gap must also be within this fraction of the narrowest range that holds a quarter of the distinct values."""
+_MOST_SAMPLED_PAIRS = 200_000
+"""That range is taken from about this many pairs at most, because they are sorted."""
 _CHUNK = 8192
 """The number of pairs per chunk in `fill_greedily`. One vectorised step per chunk drops those that no longer fit."""
 
@@ -44,6 +51,8 @@ class Table:
 
     The solver `greedy.Associated` tries this server first.
     """
+    known_resolution: float | None = None
+    """Replaces `resolution` if the table was derived from other numbers, whose differences a proof must resolve."""
 
     def __post_init__(self) -> None:
         n, m = self.value.shape
@@ -94,6 +103,19 @@ class Table:
         tasks = np.flatnonzero(plan != REJECTED)
         return math.fsum(self.value[plan[tasks], tasks])
 
+    @cached_property
+    def resolution(self) -> float:
+        """A difference in worth that is negligible beside the differences between the table's values."""
+        return self.known_resolution or resolution_of(self.value, self.feasible & (self.value > 0.0))
+
+    def proves(self, worth: float, bound: float) -> bool:
+        """Whether the bound is so near a plan's worth that the plan counts as optimal.
+
+        A relative gap alone would not do: a constant in all values, or one huge value, makes every plan near.
+        """
+        gap = bound - worth
+        return gap <= PROOF * abs(worth) and gap + math.ulp(worth) <= self.resolution
+
     def priced_bound(self, nu: Floats) -> float:
         """Return the Lagrangian upper bound on any feasible plan's worth, for multipliers nu >= 0 (mta.md 4).
 
@@ -126,6 +148,15 @@ class Table:
                     break
                 repaired[j] = REJECTED
         return repaired
+
+
+def resolution_of(value: Floats, usable: Bools) -> float:
+    """Return `Table.resolution` for the usable entries of `value` (n,m), and 0. It is infinite if all of them are 0."""
+    stride = 1 + int(np.count_nonzero(usable)) // _MOST_SAMPLED_PAIRS
+    values = np.sort(np.append(value[usable][::stride], 0.0))
+    values = values[np.diff(values, prepend=-np.inf) > 4.0 * np.spacing(values)]  # rounding errors make no new value
+    quarter = max(1, len(values) // 4)
+    return _RESOLUTION * float((values[quarter:] - values[:-quarter]).min(initial=np.inf))
 
 
 def fill_greedily(plan: Plan, value: NDArray[Any], weight: Weights, left: Weights, candidates: Bools) -> Plan:

@@ -15,7 +15,8 @@ import numpy as np
 from edgora.allocator import claims
 from edgora.allocator.baas.instance import Instance
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Choice, SlotResult, caps, drop_duplicates
-from edgora.allocator.claims import check_claims, checked_bound, dump
+from edgora.allocator.baas.solvers import best_choice
+from edgora.allocator.claims import check_bound, check_claims, checked_bound, dump
 from edgora.allocator.formats.arrays import LARGEST, FieldRule, Floats, Ints, StrictStruct, checked_array, get_field
 from edgora.allocator.formats.files import read_checked
 from edgora.allocator.solvers import Found
@@ -26,6 +27,8 @@ __all__ = ["Plan", "Score", "Solution", "build", "dump", "load", "play", "read_p
 
 _TOLERANCE = 1e-6
 """Relative and absolute tolerance between a number that a solution claims and the recomputed number."""
+_BOUND_TOLERANCE = 1e-12
+"""Relative. It covers only rounding errors, because mining may add a large constant to every plan."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -172,8 +175,10 @@ def score(instance: Instance, solution: Solution) -> Score:
     recomputed = {"objective": objective, **_slot_fields(instance, stored_plan, slot_results)}
     problems += check_claims(msgspec.to_builtins(solution), recomputed, _TOLERANCE)
     bound = solution.bound
-    if bound is not None and objective is not None and bound < objective - _TOLERANCE * max(1.0, abs(objective)):
-        problems.append(f"bound is claimed {bound:.12g}, but the plan reaches {objective:.12g}")
+    if bound is not None:
+        rival = float(np.mean([result.reward for result in instance.play(lambda _, slots: best_choice(slots))]))
+        reached = rival if objective is None else max(rival, objective)
+        problems += check_bound(bound, reached, _BOUND_TOLERANCE * abs(reached))
     return Score(
         problem="baas",
         solver=solution.solver,

@@ -38,9 +38,16 @@ _FIRST_BATCH = 8
 _BATCH = 256
 """The number of associations in each later batch. A Newton step costs hardly more for many than for few."""
 _PROOF_GAP = 1e-9
-"""Relative gap at which a value counts as proven."""
+"""The gap at which a value counts as proven, relative to the server part. No decision changes the user part."""
 _ROUNDING = 1e-12
 """The relative rounding error of a sum of surpluses. The threshold on the loss is widened by this much."""
+
+
+def judged(status: Status, worth: float, bound: float) -> Status:
+    """Return the status of a search whose server part and bound are these. Only a closed gap makes it optimal."""
+    if status in {"optimal", "done"} and bound - worth <= _PROOF_GAP * worth:
+        return "optimal"
+    return "numerical" if status == "optimal" else status
 
 
 class AssociationValue(NamedTuple):
@@ -245,7 +252,6 @@ class Priced(SolverOptions, frozen=True):
         status = run.solve_all(
             AssociationEnumerator(upper), dual_bound, self.associations if self.proof else _FAST_ASSOCIATIONS
         )
-        proven = run.bound - run.best_value <= _PROOF_GAP * (model.user_part + run.best_value)
         info: dict[str, object] = {
             "dual_bound": model.user_part + dual_bound,
             "looks": [model.user_part + estimate for estimate in estimates],  # the estimated bound at each Newton step
@@ -253,4 +259,4 @@ class Priced(SolverOptions, frozen=True):
             "groups": run.cache.groups,
             "curve": run.curve,
         }
-        return run.found("optimal" if proven and status in {"optimal", "done"} else status, info)
+        return run.found(judged(status, run.best_value, run.bound), info)

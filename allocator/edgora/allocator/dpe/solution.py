@@ -7,18 +7,17 @@ DPE is the sum of a user part, for the data processed locally, and a server part
 the constraints that `Model.audit` checks.
 """
 
-import time
 from collections.abc import Sequence
 from typing import Literal
 
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.claims import check_claim, checked_bound, dump, format_value, slack_lists
+from edgora.allocator.claims import check_bound, check_claim, checked_bound, dump, slack_lists
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.dpe.model import Decision, Instance
 from edgora.allocator.dpe.priced import Priced
-from edgora.allocator.solvers import Found, Search
+from edgora.allocator.solvers import Found, rival_search
 
 __all__ = ["ARRAYS", "Score", "Solution", "build", "decision", "dump", "load", "score"]
 
@@ -29,6 +28,7 @@ _CLAIM_TOLERANCE = 1e-6
 """Relative tolerance between a claimed and the recomputed number."""
 _BOUND_TOLERANCE = 1e-9
 """The relative rounding error that is allowed when a bound is compared with an objective value."""
+_ROUNDING = 1e-14
 
 
 class Solution(claims.Solution[Literal["dpe"]], frozen=True, kw_only=True):
@@ -100,10 +100,9 @@ def score(instance: Instance, solution: Solution) -> Score:
     if bound is not None:
         quick_dpe = _quick_objective(instance)
         best_known = quick_dpe if objective is None else max(quick_dpe, objective)
-        if bound < best_known - _BOUND_TOLERANCE * abs(best_known):
-            problems.append(
-                f"bound is claimed {format_value(bound)}, but a decision is worth {format_value(best_known)}"
-            )
+        # The user part is a constant, which must not widen the tolerance beyond its rounding errors.
+        slack = _BOUND_TOLERANCE * abs(best_known - model.user_part) + _ROUNDING * best_known
+        problems += check_bound(bound, best_known, slack)
         if objective is not None:
             server_bound = bound - model.user_part  # the optimal user part, not this decision's
             gap = (bound - objective) / server_bound if server_bound > 0.0 else 0.0
@@ -125,5 +124,5 @@ def score(instance: Instance, solution: Solution) -> Score:
 def _quick_objective(instance: Instance) -> float:
     """Return the DPE of a quick run of `priced`, the platform's own solver. A claimed bound below it is false."""
     model = instance.model
-    found = Priced(proof=False).solve(model, Search(deadline=time.monotonic() + 1.0))
+    found = Priced(proof=False).solve(model, rival_search())
     return model.dpe(found.plan)

@@ -24,6 +24,7 @@ import numpy as np
 from edgora.allocator.dpe.continuous import Groups, optimise_resources, solve_groups
 from edgora.allocator.dpe.model import Decision, Gamma, Model, cpu_split
 from edgora.allocator.dpe.pairs import Pairs
+from edgora.allocator.dpe.priced import judged
 from edgora.allocator.formats.arrays import Floats, Ints, StrictStruct, Switch
 from edgora.allocator.solvers import Found, Search, SolverOptions
 from edgora.wire.errors import Refused
@@ -145,9 +146,11 @@ class Exact(SolverOptions, frozen=True):
                 max_gap = max(max_gap, float((solved.bound - solved.worth).max()))
         best = optimise_resources(model, _best_partition(values, inst.N), pairs)
         # A partition has at most min(M, N) groups, and each is at most `max_gap` below its certificate.
-        bound = model.user_part + max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
+        bound = max(best.bound, best.worth + min(inst.M, inst.N) * max_gap)
         info = {"groups": inst.M * len(sets), "certificate": max_gap, "residual": best.residual}
-        found = Found(best.decision, info=info) if self.even_loads else Found(best.decision, bound, "optimal", info)
+        found = Found(best.decision, info=info)
+        if not self.even_loads:
+            found = Found(best.decision, model.user_part + bound, judged("optimal", best.worth, bound), info)
         search.keep(found, model.dpe(best.decision))
         return found
 

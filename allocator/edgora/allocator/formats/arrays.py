@@ -48,6 +48,8 @@ class FieldRule(NamedTuple):
     default: float | None = None  # fills a field that is not given; only `dpe.instance` reads it
     is_integer: bool = False
     """Whether the values must be integers."""
+    allow_null: bool = False
+    """Whether a value may be None, which becomes NaN."""
 
 
 _FINITE = FieldRule("N", -1e300, 1e300)
@@ -76,6 +78,8 @@ def checked_array(
         valid &= array == np.rint(array)
     if rule.allow_zero:
         valid |= array == 0.0
+    if rule.allow_null:
+        valid |= np.isnan(array)
     if not valid.all():
         index = np.unravel_index(int(np.argmin(valid)), array.shape)
         path = name + "".join(f"[{i}]" for i in index)

@@ -22,7 +22,12 @@ from edgora.wire.encoding.json_arrays import pieces, to_array
 from edgora.wire.encoding.large_json import LONG_TEXT, PIECE_BYTES, is_array, is_object, members
 from edgora.wire.errors import TooLarge
 
-_AXES: Mapping[Any, set[int]] = {float: {1}, list[float]: {2}, float | list[float]: {1, 2}}
+_AXES: Mapping[Any, set[int]] = {
+    float: {1},
+    list[float]: {2},
+    float | list[float]: {1, 2},
+    float | list[float | None]: {1, 2},
+}
 """By the type of the items of a list of floats, which one reading both checks and converts."""
 _ERROR_PLACE = re.compile(r"(?s)(?P<detail>.*?)(?: - at `\$(?:\[(?P<index>\d+)\])?(?P<rest>[^`]*)`)?")
 
@@ -57,9 +62,11 @@ class LongList:
     def __init__(self, value: Raw, item_kind: Any) -> None:
         """Raises msgspec.ValidationError."""
         self._value, self._item_kind, self._is_floats = value, item_kind, False
+        self._takes_nulls = list[float | None] in get_args(item_kind)
         with suppress(ValueError, ArithmeticError, msgspec.ValidationError):  # `_pieces` is slower, but names the place
             fits = item_kind in _AXES and self._numbers.ndim in _AXES[item_kind]
-            self._is_floats = fits and bool(np.isfinite(self._numbers).all())
+            has_null_cells = fits and self._takes_nulls and self._numbers.ndim == 2
+            self._is_floats = fits and (has_null_cells or bool(np.isfinite(self._numbers).all()))
         self._length = len(self._numbers) if self._is_floats else sum(map(len, self._pieces()))
 
     def __len__(self) -> int:
@@ -77,7 +84,7 @@ class LongList:
 
     @cached_property
     def _numbers(self) -> Floats:
-        return to_array(self._value, np.dtype(float))
+        return to_array(self._value, np.dtype(float), nulls=self._takes_nulls)
 
     def _pieces(self) -> Iterator[list[Any]]:
         index, kind = 0, GenericAlias(list, self._item_kind)

@@ -199,10 +199,14 @@ def _matrix_column(heading: str) -> int | None:
     return None if match is None else int(match[1])
 
 
-def _parse_cell(table: Table, cell: str, line: int, column: int, leaves: set[type]) -> int | float | str:
+def _parse_cell(table: Table, cell: str, line: int, column: int, leaves: set[type]) -> int | float | str | None:
+    may_be_null = msgspec.inspect.NoneType in leaves
+    if may_be_null and cell.casefold() == "null":
+        return None
     if not cell:
         heading = table.headings[column]
-        raise Refused(f"{table.where(line)}: {heading} has an empty cell between values", field=heading)
+        fix = "write a number, or null" if may_be_null else None
+        raise Refused(f"{table.where(line)}: {heading} has an empty cell between values", field=heading, fix=fix)
     if msgspec.inspect.StrType in leaves:
         # A whole number stays one, because tasks and servers are then taken in ascending order.
         whole = re.fullmatch(r"([-+]?\d{1,19})([.,]0+)?", cell)

@@ -16,6 +16,7 @@ The incumbent is the best plan so far, and the gap is the bound minus its value 
 prices of capacity (`room`), `u` the tasks' Lagrange multipliers. `rounds` counts ruin-and-recreate iterations.
 """
 
+from dataclasses import replace
 from functools import cache, cached_property
 
 import numpy as np
@@ -38,8 +39,8 @@ from edgora.allocator.mta.ruin_recreate import Candidates, RuinRecreate, candida
 from edgora.allocator.solvers import Found, Search, Status
 from edgora.allocator.table import REJECTED, Plan, Table
 
-PROOF = 1e-9
-"""Relative gap at or below which the incumbent counts as proven optimal."""
+_PRECISION = 4e-12
+"""The bounds' margins for rounding errors add up to less than this relative gap, and no search can close them."""
 _EVALUATION_COST = 10
 """Budget charged for one evaluation of the Lagrangian, in ruin-and-recreate iterations."""
 _ANNEALING_TEMPERATURES = (0.007, 0.0002)
@@ -132,7 +133,7 @@ class Anytime:
     # ---- progress --------------------------------------------------------------------------------------------------
 
     def over(self) -> bool:
-        return self.proven or self.budget.over()
+        return self.settled or self.budget.over()
 
     def _build_reserve_s(self) -> float:
         """Return the seconds that pricing must leave for constructing a plan and running exchanges on it."""
@@ -159,10 +160,17 @@ class Anytime:
 
     @property
     def proven(self) -> bool:
-        return self.bound <= self.worth * (1.0 + PROOF)
+        return self.table.proves(self.worth, self.bound)
+
+    @property
+    def settled(self) -> bool:
+        """Whether the plan is proven, or floating-point numbers cannot tell a better one from it."""
+        return self.proven or self.bound <= self.worth * (1.0 + _PRECISION)
 
     def status(self) -> Status:
-        return "optimal" if self.proven else self._search.status()
+        if self.settled:
+            return "optimal" if self.proven else "numerical"
+        return self._search.status()
 
     def found(self) -> Found:
         info = {"rounds": self.rounds, "evaluations": self.evaluations}
@@ -248,10 +256,10 @@ class Anytime:
             slices += 1
             if slices % _SLICES_PER_OFFER == 0 or local_search.best_worth >= self.bound:
                 offer()
-            return self.proven
+            return self.settled
 
         def offer() -> None:
-            if local_search.best_worth > self.worth * (1.0 + PROOF):
+            if local_search.best_worth > self.worth and not self.table.proves(self.worth, local_search.best_worth):
                 self._offer_core(core, local_search.best)
 
         self.budget.in_slices(until, 1, anneal)
@@ -275,7 +283,7 @@ class Anytime:
             self.evaluations += lagrangian.evaluations - before
             self.adopt_bound(lagrangian.bound)
             tolerance = min(_GAP_TOLERANCE * (self.bound - self.worth), _BOUND_TOLERANCE * self.bound)
-            return converged or self.proven or lagrangian.bundle.settled(tolerance)
+            return converged or self.settled or lagrangian.bundle.settled(tolerance)
 
         self.budget.in_slices(until, _EVALUATION_COST, descend)
         if not self.over() and lagrangian.evaluations >= lagrangian.probe_after:
@@ -341,7 +349,7 @@ class Anytime:
         core = self._lagrangian.core
         feasible = np.zeros_like(self.table.feasible)
         feasible[:, core.tasks] = core.value > 0.0
-        return Table(self.table.value, self.table.weight, self.table.room, feasible)
+        return replace(self.table, feasible=feasible, known_resolution=self.table.resolution)
 
     # ---- between core and table ------------------------------------------------------------------------------------
 

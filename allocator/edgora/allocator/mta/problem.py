@@ -48,9 +48,7 @@ class MtaProblem(PaperProblem):
         if isinstance(solver, PaperSolver) and isinstance(instance, Instance):
             return solver.on_paper(instance.model, search)
         if isinstance(solver, TableSolver) and isinstance(instance, PlainInstance):
-            return plain.search(
-                instance, lambda table: solver.on_table(table, search), lambda: not search.should_stop()
-            )
+            return plain.search(instance, solver.on_table, search)
         if isinstance(solver, TableSolver):
             return solver.on_table(table_of(instance), search)
         name = next(name for name, kind in PAPER_SOLVERS.items() if type(solver) is solver_class(kind))

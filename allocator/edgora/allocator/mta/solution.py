@@ -7,6 +7,7 @@ Scoring recomputes and compares every value, so it catches errors in a file that
 program.
 """
 
+import math
 from collections.abc import Sequence
 from typing import Any, Literal
 
@@ -14,10 +15,11 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import claims
-from edgora.allocator.claims import check_claims, checked_bound, dump, format_value, slack_lists
+from edgora.allocator.claims import check_bound, check_claims, checked_bound, dump, format_value, is_proven, slack_lists
 from edgora.allocator.formats.files import checked_indices, read_checked
 from edgora.allocator.mta.model import Audit, Instance
-from edgora.allocator.solvers import Found
+from edgora.allocator.mta.solvers import rival_solver
+from edgora.allocator.solvers import Found, rival_search
 from edgora.allocator.table import REJECTED, Plan
 from edgora.wire.errors import Refused
 
@@ -73,7 +75,7 @@ def build(instance: Instance, solver: str, seed: int, found: Found, wall_s: floa
         seed=seed,
         plan=found.plan.tolist(),
         bound=bound,
-        proven=objective is not None and bound is not None and bound - objective <= _CLAIM_TOLERANCE * abs(bound),
+        proven=objective is not None and bound is not None and is_proven(found, instance.table, objective, bound),
         gap=_gap(objective, bound),
         wall_s=wall_s,
         cpu_s=cpu_s,
@@ -149,16 +151,19 @@ def _gap(objective: float | None, bound: float | None) -> float | None:
 def _check_bound(instance: Instance, solution: Solution, objective: float | None) -> list[str]:
     """Return the problems with the claimed bound and proof.
 
-    The bound must not be below the value of the solution's own plan, or of the global greedy plan.
+    The bound must not be below the value of the solution's own plan, of the global greedy plan, or of a short run of
+    `priced`.
     """
     bound = solution.bound
     if bound is None:
         return ["proven is claimed without a bound"] if solution.proven else []
     table = instance.table
-    best_known = max(table.worth(table.fill(table.rejected())), objective or 0.0)  # filling the empty plan is greedy
-    if bound < best_known - _CLAIM_TOLERANCE * abs(best_known):
-        return [f"bound is claimed {format_value(bound)}, but a plan is worth {format_value(best_known)}"]
-    if solution.proven and (objective is None or bound - objective > _CLAIM_TOLERANCE * abs(bound)):
+    rivals = table.fill(table.rejected()), rival_solver().on_table(table, rival_search()).plan
+    best_known = max(*map(table.worth, rivals), objective or 0.0)
+    slack = min(_CLAIM_TOLERANCE * best_known, table.resolution) + 2.0 * math.ulp(best_known)
+    if problems := check_bound(bound, best_known, slack):
+        return problems
+    if solution.proven and (objective is None or bound - objective > slack):
         return [
             f"proven is claimed, but the bound is {format_value(bound)} and the objective {format_value(objective)}"
         ]

@@ -40,6 +40,8 @@ _PRECISION = 1e-11
 
 With discounting, the largest change of a value must be within it. Without, the span of the changes must.
 """
+_MOST_LOSS = 100.0
+"""A loss counts in that tolerance only up to this multiple of the best actions' rewards. A huge one is just avoided."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +155,8 @@ class MinerTables:
         damping = 1.0 if sigma > 0.0 else 0.5  # a channel that always changes makes the chain periodic
         U = np.zeros(self.afterstates)
         reward = self.reward if reward is None else reward
-        tolerance = (precision or (_PRECISION if self.M == 1 else 1e-7)) * max(1.0, float(np.abs(reward).max()))
+        largest = min(float(np.abs(reward).max()), _MOST_LOSS * float(np.abs(reward.max(axis=1)).max()))
+        tolerance = (precision or (_PRECISION if self.M == 1 else 1e-7)) * largest
         for _ in range(100_000):
             change = self.expect((reward + discount * U[self.after]).max(axis=1)) - U
             low, high = float(change.min()), float(change.max())

@@ -39,7 +39,10 @@ MAX_JOINT = 4
 MAX_PASSES = 3
 """Maximum number of best-response passes over the miners in one slot (privacy.md 4)."""
 _MIN_GAIN = 1e-9
-"""Minimum gain for which a decision is changed. Without it, rounding errors could flip a decision forever."""
+"""Minimum gain for which a decision is changed. Without it, rounding errors could flip a decision forever.
+
+For values below 1 it is relative, because rewards may be tiny in their unit.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +131,7 @@ def best_response(slot: RewardTerms) -> Bits:
                     candidate = own_x.copy()
                     candidate[:, :, group] = bits
                     value = own_terms.value(candidate, other_streams, other_work)
-                    better = value > best_value + _MIN_GAIN
+                    better = value > best_value + _MIN_GAIN * np.minimum(np.abs(value), 1.0)
                     own_x[better] = candidate[better]
                     best_value = np.where(better, value, best_value)
             x[:, i] = own_x[:, 0]
@@ -324,7 +327,7 @@ InverseOnly = _make_rule(lambda _instance, _seed: Inverse())
 MyopicBest = _make_rule(lambda instance, _seed: Myopic(instance))
 Lookahead = _make_rule(lambda instance, _seed: lookahead(instance))
 RVI = _make_rule(_best_average, "optimal")
-VI = _make_rule(_best_discounted, "optimal")
+VI = _make_rule(_best_discounted)  # not optimal for a solution's objective, which is the average reward
 
 RULES: Mapping[str, type[Rule]] = {
     "NO": NothingOut,

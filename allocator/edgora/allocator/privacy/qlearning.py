@@ -26,6 +26,7 @@ learning. The paper gives no floor. Its default is 0.88 of the privacy of a sing
 Array shapes use B for independent systems that are simulated together, and N for the miners of each.
 """
 
+import math
 from dataclasses import replace
 from typing import Any
 
@@ -182,7 +183,8 @@ class Cmdp(QLearner, frozen=True):
         floor = default_floor(instance) if self.floor is None else self.floor
         probabilities, cost, multiplier = min_cost_policy(miner_tables(instance), floor)
         plan = Plan(Table(instance, probabilities, search.seed))
-        return Found(plan, status="optimal", info={"floor": floor, "least_cost": cost, "multiplier": multiplier})
+        # The plan is not optimal for a solution's objective, which is the average reward.
+        return Found(plan, info={"floor": floor, "least_cost": cost, "multiplier": multiplier})
 
 
 def default_floor(instance: Instance) -> float:
@@ -231,8 +233,10 @@ def min_cost_policy(tables: MinerTables, floor: float) -> tuple[Floats, float, f
     blocks: list[Any] = [[sum_actions, -to_state], [to_afterstate, -eye_array(afterstates)]]
     balance: Any = block_array(blocks)
     y_zeros = np.zeros(afterstates)  # zero coefficients for the y variables
+    # HiGHS's tolerances are absolute, so costs that are far from 1 get another unit. A power of two rounds nothing.
+    unit = 2.0 ** (16 * round(math.frexp(float(cost.min(axis=1).mean()))[1] / 16))
     result: Any = linprog(
-        np.append(cost, y_zeros),
+        np.append(cost / unit, y_zeros),
         A_ub=-np.append(privacy, y_zeros)[None],
         b_ub=[-floor],
         A_eq=block_array([[balance], [coo_array(np.append(np.ones(cells), y_zeros)[None])]]),
@@ -242,6 +246,6 @@ def min_cost_policy(tables: MinerTables, floor: float) -> tuple[Floats, float, f
     if result.status != 0:
         raise Refused(f"floor is {floor:.6g}: no policy keeps that much privacy on average", field="floor")
     occupancy = np.maximum(result.x[:cells].reshape(states, 2), 0.0)
-    multiplier = -float(result.ineqlin.marginals[0])
+    multiplier = -unit * float(result.ineqlin.marginals[0])
     probabilities = occupancy[:, 1] / np.maximum(occupancy.sum(axis=1), 1e-300)  # 0 in states that are never entered
-    return probabilities.reshape(tables.shape), float(result.fun), multiplier
+    return probabilities.reshape(tables.shape), unit * float(result.fun), multiplier

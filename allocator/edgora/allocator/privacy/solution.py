@@ -119,7 +119,8 @@ def score(instance: Instance, solution: Solution) -> Score:
     problems = [no_policy] if policy is None else []
     recomputed = metrics if solution.bound is None else {**metrics, "bound": _bound(instance)}
     for name, value in recomputed.items():
-        problems += check_claim(name, getattr(solution, name), value, _TOLERANCE, abs_tolerance=_TOLERANCE)
+        absolute = 0.0 if name in {"objective", "bound"} else _TOLERANCE  # these may be tiny in their unit
+        problems += check_claim(name, getattr(solution, name), value, _TOLERANCE, abs_tolerance=absolute)
     if solution.trace is not None and Path(solution.trace).is_file():
         difference = verify_trace(Path(solution.trace), instance)
         if difference > _TOLERANCE:

@@ -299,7 +299,7 @@ def _best_cpu_shares(k: Floats, time: Floats, energy: Floats) -> Floats:
     """
     energy = np.maximum(energy, 1e-12 * (np.abs(k) + time) + 1e-300)
     g = np.maximum(np.maximum(k, 0.0) / energy, np.cbrt(time / energy))
-    g = np.where(k < 0.0, np.minimum(np.cbrt(0.5 * time / energy), np.sqrt(time / np.maximum(-k, 1e-300))), g)
+    g = np.where(k < 0.0, np.minimum(np.cbrt(0.5 * time / energy), np.sqrt(time / np.where(k < 0.0, -k, 1.0))), g)
     g = np.maximum(g, 1e-150)
     for _ in range(7):
         g = g - (2.0 * energy * g**3 - k * g * g - time) / np.maximum(6.0 * energy * g * g - 2.0 * k * g, 1e-300)

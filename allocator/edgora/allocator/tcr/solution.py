@@ -10,11 +10,12 @@ from dataclasses import fields
 from typing import Literal
 
 from edgora.allocator import claims
-from edgora.allocator.claims import check_claim, checked_bound, dump, finite_or_none, format_value, slack_lists
+from edgora.allocator.claims import check_bound, check_claim, checked_bound, dump, finite_or_none, slack_lists
 from edgora.allocator.decisions import read_solution
 from edgora.allocator.formats.arrays import read_decision
-from edgora.allocator.solvers import Found
+from edgora.allocator.solvers import Found, rival_search
 from edgora.allocator.tcr.model import Decision, Instance
+from edgora.allocator.tcr.solvers import Priced
 
 __all__ = ["Score", "Solution", "build", "decision", "dump", "load", "score"]
 
@@ -87,12 +88,9 @@ def score(instance: Instance, solution: Solution) -> Score:
     terms = audit.terms
     objective = terms.tcr if audit.feasible else None
     problems = [*audit.violations, *check_claim("objective", solution.objective, objective, _CLAIM_TOLERANCE)]
-    if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of the baseline
-        reached = max(model.terms(model.baseline()).tcr, 0.0 if objective is None else objective)
-        if solution.bound < reached * (1.0 - _CLAIM_TOLERANCE):
-            problems.append(
-                f"bound is claimed {format_value(solution.bound)}, but a decision reaches {format_value(reached)}"
-            )
+    if solution.bound is not None:  # a valid bound is at least the TCR of this decision and of a short search's
+        reached = max(model.terms(Priced().solve(instance, rival_search()).plan).tcr, objective or 0.0)
+        problems += check_bound(solution.bound, reached, _CLAIM_TOLERANCE * reached)
     return Score(
         problem="tcr",
         solver=solution.solver,

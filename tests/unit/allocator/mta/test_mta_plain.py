@@ -1,11 +1,13 @@
 """Plain tables of values and weights, solved and scored in the terms of their files."""
 
+import json
 from itertools import product
 
 import numpy as np
 import pytest
 
 from edgora.allocator import registry
+from edgora.wire.encoding.large_json import LARGE_BYTES
 from edgora.wire.errors import Refused
 
 MTA = registry.problem("mta")
@@ -100,3 +102,42 @@ def test_a_plan_that_leaves_a_task_out_has_no_value_where_all_are_needed() -> No
 def test_what_is_wrong_is_named(text: str, options: dict[str, object], words: str) -> None:
     with pytest.raises(Refused, match=words):
         registry.read_instance(MTA, text.encode(), options)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"goal": "min", "value": [[null, 6], [1, 5]], "weight": [3, 2], "room": [5, 5]}',
+        '{"goal": "min", "value": [[4, 6], [1, 5]], "weight": [[null, 3], [2, 2]], "room": [5, 5]}',
+        "value[0],value[1],weight,room,goal\nnull,6,3,5,min\n1,5,2,5\n",
+    ],
+)
+def test_null_forbids_a_pair(text: str) -> None:
+    solution = solved(text.encode())
+    assert (list(solution.plan), solution.objective, solution.proven) == ([1, 0], 7, True)
+
+
+def test_null_forbids_a_pair_of_a_large_table_and_stands_nowhere_else() -> None:
+    def read(value: list[object]):
+        table = {"value": value, "weight": [1] * len(value), "room": [9, 9]}
+        return MTA.load_instance(json.dumps(table).encode() + b" " * LARGE_BYTES)
+
+    assert read([[1, None], [None, 2]] * 3_000).allowed.T.tolist() == [[True, False], [False, True]] * 3_000
+    for wrong in ([[1, None]] * 6_000 + [[1, "NaN"]], [1] * 30_000 + [None]):
+        with pytest.raises(Refused, match=rf"value\[{len(wrong) - 1}\]"):
+            read(wrong)
+
+
+def test_fractions_fill_a_room_whatever_their_rounding() -> None:
+    assert solved(b'{"value": [1, 1], "weight": [0.1, 0.2], "room": [0.3]}').objective == 2
+
+
+def test_or_library_may_have_exponents() -> None:
+    assert solved(b"1 1 5e-9 1 1").objective == 5e-9
+
+
+def test_progress_is_told_in_the_terms_of_the_file() -> None:
+    told = []
+    instance = MTA.load_instance(b'{"value": [[4, 6], [1, 5]], "weight": [3, 2], "room": [4, 3], "goal": "min"}')
+    registry.solve("mta", "exact", instance, report=lambda objective, _: told.append(objective))
+    assert told[-1] == 7

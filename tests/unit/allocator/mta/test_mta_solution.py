@@ -105,7 +105,7 @@ def test_a_wrong_claim_is_named(instance: Instance, solution: Solution, change: 
 def test_a_bound_is_disproved_by_greedy(instance: Instance) -> None:
     nothing = build(instance, "mine", 0, Found(instance.table.rejected(), bound=1.0), 0.0, 0.0)
     assert nothing.bound == 1.0
-    assert score(instance, nothing).problems[0].startswith("bound is claimed 1, but a plan is worth")
+    assert score(instance, nothing).problems[0].startswith("bound is claimed 1, but a plan reaches")
 
 
 def test_a_bound_below_its_own_plan_is_dropped(instance: Instance) -> None:

@@ -134,8 +134,9 @@ def test_exact_is_exact_on_tables_of_any_integers(table: Table) -> None:
     best = optimum(table)
     assert table.worth(found.plan) == pytest.approx(best, rel=1e-9, abs=1e-12)
     assert found.bound is not None
-    assert found.bound >= best * (1 - 1e-9)
-    assert found.status == "optimal"
+    assert found.bound >= best - min(1e-9 * best, table.resolution)
+    is_too_fine = table.resolution < 2e-9 * table.value.max()  # for HiGHS's tolerance
+    assert found.status == "optimal" or (found.status == "numerical" and is_too_fine)
 
 
 @given(small_tables(), st.lists(st.floats(0, 1, width=32), min_size=4, max_size=4))

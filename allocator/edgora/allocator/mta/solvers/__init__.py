@@ -55,3 +55,11 @@ PAPER_SOLVERS: dict[str, str | type[PaperSolver]] = {
     "greedy-naive": GreedyNaive,
     "qlearning-paper": f"{__name__}.qlearning:QLearningPaper",
 }
+
+
+def rival_solver() -> TableSolver:
+    """Return the short run of `priced` against whose plan a score tests a claimed bound."""
+    from edgora.allocator.compiled import COMPILED
+    from edgora.allocator.mta.solvers.priced import Priced
+
+    return Priced(rounds=5_000 if COMPILED else 50)

@@ -14,7 +14,8 @@ a proof for 20 servers and 50 tasks from thousands of nodes to a few hundred.
 The steps count iterations, so a search that ends well within its time limit does the same work on a busy machine.
 
 HiGHS computes in doubles and tolerates small violations. Therefore every plan from HiGHS is checked exactly against the
-table and repaired if needed, and the reported bound is never below the value of the incumbent.
+table and repaired if needed, and the reported bound is never below the value of the incumbent. If HiGHS's
+tolerance is too coarse for the differences between the values, its bound gets a margin, and proves nothing.
 """
 
 import dataclasses
@@ -79,6 +80,8 @@ _ROUNDING = 1e-9
 """Relative margin on a capacity when counting the tasks that fit: the sum of real weights depends on their order."""
 _OBJECTIVE_SCALE = 1024.0
 """The objective is scaled by a power of two that puts its largest coefficient between half of this and this."""
+_HIGHS_TOLERANCE = 1e-6
+"""HiGHS takes two scaled objectives for equal if they are this near."""
 _MAX_INTEGER_WEIGHT = 2**20
 """Largest integer weight passed to HiGHS unscaled. Integers help its cuts, but larger ones lose precision."""
 
@@ -92,7 +95,10 @@ class _Program:
         value = table.value[self.servers, self.tasks]
         weights = table.weights()
         # frexp gives the binary exponent. Scaling by a power of two causes no rounding error.
-        self.scale = _OBJECTIVE_SCALE / 2.0 ** math.frexp(float(value.max(initial=1.0)))[1]
+        self.scale = _OBJECTIVE_SCALE / 2.0 ** math.frexp(float(value.max(initial=0.0)))[1]
+        blur = _HIGHS_TOLERANCE / self.scale
+        self.margin = 0.0 if blur <= table.resolution else blur * table.m
+        """What a bound of HiGHS may be short by, if that matters."""
         self._sums, sum_bounds = _sum_variables(table, self.servers, self.tasks, value)
         # The rows: one server per task, then the capacity of each server, then the definition of each sum.
         distinct_tasks, task_row = np.unique(self.tasks, return_inverse=True)
@@ -183,11 +189,11 @@ def _top_groups(value: Floats) -> list[Ints]:
 def _capacity_row(weight: Ints | Floats, room: float) -> tuple[Floats, float]:
     """Scale a server's weights and capacity to numerically safe magnitudes, without tightening the constraint."""
     if weight.dtype.kind == "i":
-        divisor = int(np.gcd.reduce(weight))
+        divisor = int(np.gcd.reduce(weight)) or 1
         weight, room = weight // divisor, int(room) // divisor
         if int(weight.max()) <= _MAX_INTEGER_WEIGHT:
             return weight.astype(np.float64), float(room)
-    heaviest = float(weight.max())
+    heaviest = float(weight.max()) or 1.0
     return weight / heaviest, float(room) / heaviest
 
 
@@ -254,7 +260,7 @@ class _HighsRun:
 
         def adopt_bound(bound: float) -> None:
             if math.isfinite(bound):
-                self.bound = min(self.bound, bound / program.scale)
+                self.bound = min(self.bound, bound / program.scale + program.margin)
 
         def interrupt(event: Any) -> None:
             if self._abandoned or self._search.stopped():
@@ -310,7 +316,7 @@ class Exact(SolverOptions, frozen=True):
             anytime.budget = Budget(search, None)
             anytime.improve(1.0)
             return anytime.found()
-        if anytime.status() != "done":  # proven, stopped or out of time
+        if anytime.status() != "done":  # settled, stopped or out of time
             return anytime.found()
         run = _HighsRun(anytime, search)
         run.run()
