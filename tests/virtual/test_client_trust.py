@@ -15,7 +15,7 @@ import httpx2
 import msgspec
 import pytest
 
-from edgora.client import Client, MemoryJournal, Ticket, Untrusted, Wallet
+from edgora.client import AsyncClient, Client, MemoryJournal, Ticket, Untrusted, Wallet
 from edgora.client.keys.trust import offer_of
 from edgora.client.tasks.flow import ticket_of
 from edgora.crypto.keys import SealingKey
@@ -83,6 +83,59 @@ def test_first_use_is_said_aloud_and_pins(platform: Virtual, rich: Wallet) -> No
         ue.connect()
         assert "0x" + (ue.session.pinned or b"").hex() == platform.genesis_id
         assert any(platform.genesis_id in sentence and "on the node's word" in sentence for sentence in told)
+
+
+def test_connecting_while_the_servers_are_listed_does_not_raise_the_price(platform: Virtual, rich: Wallet) -> None:
+    async def cost(ue: AsyncClient) -> int:
+        return (await ue.run("spin", b"", options={"rounds": 1_000})).check().cost
+
+    async def costs() -> tuple[int, int]:
+        async def connect_meanwhile(request: httpx2.Request) -> None:
+            if request.url.path == "/v1/servers":
+                await racing.connect()
+
+        async with (
+            httpx2.AsyncClient(event_hooks={"request": [connect_meanwhile]}) as http,
+            platform.async_client(rich, http=http) as racing,
+            platform.async_client(rich) as calm,
+        ):
+            return await cost(racing), await cost(calm)
+
+    racing, calm = platform.run(costs())
+    assert racing == calm
+
+
+def test_connecting_again_keeps_what_is_proven(platform: Virtual, rich: Wallet) -> None:
+    with platform.client(rich) as ue:
+        ue.quote(spin())
+        proven = dict(ue.trust.terms), dict(ue.trust.long_terms)
+        ue.connect()
+        assert all(proven)
+        assert (ue.trust.terms, ue.trust.long_terms) == proven
+
+
+def test_two_connects_at_once_both_pass_over_a_node_of_another_consortium(platform: Virtual, rich: Wallet) -> None:
+    stranger, own = platform.urls[:2]
+    forged = encode(msgspec.structs.replace(platform.genesis, validators=platform.genesis.validators[::-1]))
+
+    class Stranger(httpx2.AsyncHTTPTransport):
+        async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+            response = await super().handle_async_request(request)
+            if not str(request.url).startswith(stranger):
+                await asyncio.sleep(0.1)
+                return response
+            body = msgspec.json.decode(await response.aread()) | {"genesis": f"0x{forged.hex()}"}
+            return httpx2.Response(200, json=body, request=request)
+
+    async def connect_twice() -> list[str]:
+        async with (
+            httpx2.AsyncClient(transport=Stranger()) as http,
+            platform.async_client(rich, [stranger, own], http=http) as ue,
+        ):
+            await asyncio.gather(ue.connect(), ue.connect())
+            return ue.session.nodes
+
+    assert platform.run(connect_twice()) == [own]
 
 
 def test_a_changed_genesis_document_is_refused(platform: Virtual, rich: Wallet) -> None:

@@ -495,9 +495,9 @@ def decode_reply[R](reply: Reply, kind: type[R]) -> R:
 def connect(nodes: Nodes) -> Flow[rest.Info]:
     """Fetch the consortium's genesis document and return the platform's description.
 
-    The client's first request does this automatically. From then on the client accepts only this consortium. If you
-    gave a `genesis_id` and a node answers for another consortium, the client drops that node and asks the next. Raises
-    Untrusted if no node is left.
+    The client's first request does this automatically. From then on the client accepts only this consortium, and
+    connecting again keeps all that it has verified. If you gave a `genesis_id` and a node answers for another
+    consortium, the client drops that node and asks the next. Raises Untrusted if no node is left.
     """
     all_nodes = list(nodes.nodes)
     while True:
@@ -512,17 +512,18 @@ def connect(nodes: Nodes) -> Flow[rest.Info]:
             trust = Trust.from_document(unhex(info.genesis), nodes.pinned)
             break
         except errors.Refused:
-            if len(nodes.nodes) == 1:
+            if nodes.nodes == [url]:  # a concurrent flow may have dropped this node, and left a good one
                 nodes.nodes = all_nodes
                 raise
             nearest, nodes.nodes = nodes.nearest_node, [base for base in nodes.nodes if base != url] or nodes.nodes[:1]
             nodes.preferred = 0
             nodes.put_first(nearest)
-    if nodes.pinned is None:
-        nodes.pinned = trust.id
-        yield Tell("trust", f"first use: trusting consortium {hex0x(trust.id)} on the node's word")
-    nodes.trust, nodes.info = trust, info
+    is_first_use = nodes.pinned is None
+    # Flows under way note their proofs in the `Trust` that they began with, so it is never replaced.
+    nodes.pinned, nodes.info, nodes.trust = trust.id, info, nodes.trust or trust
     nodes.identify(url, info)
+    if is_first_use:
+        yield Tell("trust", f"first use: trusting consortium {hex0x(trust.id)} on the node's word")
     return info
 
 

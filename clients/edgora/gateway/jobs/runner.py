@@ -110,7 +110,7 @@ class Jobs:
         self._arriving: list[float] = []
         """When each caller was admitted who will wait, and has no job yet."""
         self._is_lasting = settings.folder is not None
-        self._is_closed = self._is_connected = False
+        self._is_closed = False
         self._handed_on: set[GatewayJob] = set()
         """The jobs that the next gateway will resume."""
         self._connecting, self._needs_play_money = asyncio.Lock(), settings.is_play
@@ -427,10 +427,13 @@ class Jobs:
                     await asyncio.sleep(0.5)
             await self._connect_client()
 
+    @property
+    def _is_connected(self) -> bool:
+        return self.client.session.trust is not None
+
     async def _connect_client(self) -> None:
         if not self._is_connected:
             await self.client.connect()
-            self._is_connected = True
 
     def _note_lie(self, task: bytes, lie: Untrusted) -> None:
         """Take back the answers that came from a task which has failed its check."""

@@ -504,7 +504,8 @@ export class Nodes {
     for (;;) {
       const [[url, info]] = await this.askSeveral("GET", "/v1/info", JSON.parse, { firstNode: this.pinned === null ? this.nodes[0] : undefined });
       try {
-        this._trust = new Trust(info.genesis, this.pinned);
+        const trust = new Trust(info.genesis, this.pinned);
+        this._trust ??= trust; // an earlier one has the terms and handovers that are proven so far
         this.development = info.development;
         this.identify(url, info);
         break;

@@ -112,7 +112,7 @@ test("a result of a later epoch is believed once handovers prove its validators"
   assert.equal(proofDocument(freshTrust, { ...delivery, proofs: old }, null, null).handovers, undefined);
 });
 
-test("a session asks for the handovers that it lacks, and only once", async (context) => {
+test("a session asks for the handovers that it lacks, and only once, even if it connects again", async (context) => {
   const { task, cipher, proofs, handovers } = vectors.later_epochs;
   const paths = [];
   context.mock.method(globalThis, "fetch", async (url) => {
@@ -124,8 +124,10 @@ test("a session asks for the handovers that it lacks, and only once", async (con
   const session = new Session(["http://node"], wallet, vectors.genesis_id, {});
   await session.connect(() => {});
   const fetchResult = () => session.askSeveral("GET", "/v1/x", (text) => session.trust.certifiedResult(task, cipher, JSON.parse(text).items));
-  for (const _ of [1, 2]) assert.equal((await fetchResult())[0][1].executor, 2);
-  assert.deepEqual(paths, ["/v1/info", "/v1/x", "/v1/epochs/1", "/v1/epochs/2", "/v1/x"]);
+  assert.equal((await fetchResult())[0][1].executor, 2);
+  await session.connect(() => {});
+  assert.equal((await fetchResult())[0][1].executor, 2);
+  assert.deepEqual(paths, ["/v1/info", "/v1/x", "/v1/epochs/1", "/v1/epochs/2", "/v1/info", "/v1/x"]);
 });
 
 const orderSummary = ({ module, plaintext, fuelLimit, outputOctets, memoryPages }) => ({
