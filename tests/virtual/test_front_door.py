@@ -11,6 +11,7 @@ import runpy
 import shlex
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
@@ -32,7 +33,7 @@ from support.runtimes.python_runtime import INSTALL_S, python_offered
 from support.samples import saved_models, small_models
 from virtual import Virtual
 from virtual.test_gateway import charged, verify
-from virtual.test_gateway_jobs import address, billed, tasks
+from virtual.test_gateway_jobs import address, billed, requests_held, tasks
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
 
@@ -249,6 +250,23 @@ def test_openais_client_gets_embeddings_with_the_token_as_its_key(platform, owne
             client.embeddings.create(model="embed", input=[[1, 2]])
         with pytest.raises(openai.AuthenticationError):
             client.with_options(api_key="wrong").models.list()
+
+
+@pytest.mark.slow
+def test_openais_client_does_not_send_a_cancelled_job_again(platform, owned):
+    with (
+        platform.gateway(is_play=True) as http,
+        openai.OpenAI(base_url=f"{url_of(http)}/v1", api_key="none") as client,
+        ThreadPoolExecutor(1) as pool,
+    ):
+        with requests_held(platform, "/v1/inputs") as release:
+            asked = pool.submit(client.embeddings.create, model="embed", input="red")
+            (job,) = platform.until(lambda: http.get("/v1/jobs").json())
+            assert http.post(f"/v1/jobs/{job['id']}/cancel").json()["state"] == "cancelled"
+            release()
+        with pytest.raises(openai.ConflictError, match="cancelled"):
+            asked.result()
+        assert len(http.get("/v1/jobs").json()) == 1
 
 
 @pytest.mark.slow

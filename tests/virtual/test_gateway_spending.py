@@ -14,7 +14,7 @@ import pytest
 from edgora.client import Journal
 from edgora.client.tools import DiskFull
 from virtual.test_gateway import charged, settled_budget, wait_until_ordered
-from virtual.test_gateway_jobs import ASYNC, MATMUL, address, keyed, product, tasks
+from virtual.test_gateway_jobs import ASYNC, MATMUL, address, keyed, product, requests_held, tasks
 
 
 @pytest.mark.slow
@@ -46,6 +46,28 @@ def test_the_tasks_of_a_killed_gateway_count_once(platform, tmp_path):
     with platform.gateway(is_play=True, folder=tmp_path / "killed") as http:
         assert http.get(f"/v1/jobs/{job['id']}/result").json()["c"] == [[3.0]]
         assert int(settled_budget(platform, http)["spent_wei"]) == charged(platform, address(http)) > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_journal", [True, False])
+def test_a_task_that_a_killed_gateway_had_not_signed_holds_nothing(platform, tmp_path, has_journal):
+    def kill_before_signing(journal, task, stage, fields):
+        if stage == "signed":
+            shutil.copytree(tmp_path / "running", tmp_path / "killed")
+        write(journal, task, stage, fields)
+
+    write = Journal.note
+    with (
+        mock.patch.object(Journal, "note", kill_before_signing),
+        platform.gateway(is_play=True, folder=tmp_path / "running") as http,
+    ):
+        http.post(MATMUL, content=product(1)).raise_for_status()
+    if not has_journal:  # then nothing shows that the task was not signed
+        for path in (tmp_path / "killed").glob("journal.sqlite*"):
+            path.unlink()
+    with requests_held(platform, "/v1/"), platform.gateway(is_play=True, folder=tmp_path / "killed") as http:
+        money = http.get("/v1/budget").json()
+        assert (money["held_wei"] == "0", money["spent_wei"]) == (has_journal, "0")
 
 
 def test_a_nearly_full_disk_refuses_before_anything_is_paid(platform, tmp_path, monkeypatch):

@@ -170,8 +170,9 @@ def problem_response(problem: Problem, path: str, *, is_repeat_free: bool = Fals
     if path.startswith("/v2"):
         return JSONResponse({"error": message}, problem.status, headers)
     if path.startswith(OPENAI_PATHS):
-        if problem.status >= 500 and not (is_repeat_free or problem.code == _LostUnpaid.code):
-            headers["X-Should-Retry"] = "false"  # OpenAI's clients would send it again, and it may have been paid
+        may_be_paid = problem.status >= 500 and not (is_repeat_free or problem.code == _LostUnpaid.code)
+        if may_be_paid or problem.status == Conflict.status:  # OpenAI's clients would send both again, as new jobs
+            headers["X-Should-Retry"] = "false"
         return JSONResponse({"error": openai_error(problem)}, problem.status, headers)
     document = asdict(problem)
     if path.startswith("/v1/") and not path.startswith(_OWN_PATHS):  # most likely, a client of OpenAI asks

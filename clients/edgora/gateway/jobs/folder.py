@@ -50,12 +50,14 @@ def open_folder(settings: GatewaySettings, wallet: Wallet) -> Iterator[GatewayFo
         stack.callback(spool.close)
         had_journal = path is not None and (path / "journal.sqlite").exists()
         journal = None if path is None else stack.enter_context(closing(Journal(path / "journal")))
-        jobs = JobTable(store, spool, journal if had_journal else None)
+        earlier_journal = journal if had_journal else None
+        jobs = JobTable(store, spool, earlier_journal)
         catalogue = Catalogue(settings.offered, store.uploads(), store.save_uploads)
         spool.remove_unknown(job.folder for job in jobs.summaries())
         if journal is not None and not jobs.resumable():
             forget_results(journal.path)
-        yield GatewayFolder(spool, jobs, catalogue, wallet, journal, StoredBudget(settings.limit, store))
+        budget = StoredBudget(settings.limit, store, earlier_journal)
+        yield GatewayFolder(spool, jobs, catalogue, wallet, journal, budget)
 
 
 def _make_spool(folder: Path) -> Path:

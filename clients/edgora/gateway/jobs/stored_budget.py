@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from edgora.client import Budget
+from edgora.client import Budget, Journal
 from edgora.client.tools import DiskFull
 from edgora.gateway.jobs.store import Store
 from edgora.wire.market.transactions import Offer
@@ -14,14 +14,20 @@ class StoredBudget(Budget):
     The ledger tells what the tasks of a killed gateway have cost, as it does for those that nobody waits for.
     """
 
-    def __init__(self, limit: int, store: Store) -> None:
+    def __init__(self, limit: int, store: Store, journal: Journal | None) -> None:
+        """`journal` is that of the earlier gateways, if it is still there."""
         super().__init__(limit)
         self._store = store
         self._settled: list[bytes] = []
         """The tasks that count in `spent`, and that the store still has as held."""
         self.spent, held = store.spending()
         for task, offer, fee in held:
-            self.adopt(task, offer, fee)
+            if journal is not None and journal.task(task) is None:  # no signature leaves before it is in the journal
+                self._settled.append(task)
+            else:
+                self.adopt(task, offer, fee)
+        if self._settled:
+            self._save()
 
     def hold(self, task: bytes, offer: Offer, fee: int) -> None:
         """Raises DiskFull too."""
