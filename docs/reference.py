@@ -64,7 +64,7 @@ INTERNAL_MEMBERS = {
     edgora.AsyncOffloaded: {"__init__"},
     edgora.ChatStream: {"__init__"},
     edgora.MemoryJournal: {"note"},
-    edgora.Program: {"has_files", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
+    edgora.Program: {"has_files", "is_fresh", "given", "stdin_bytes", "plaintext", "fingerprint", "known_needs"},
     edgora.Outputs: {"__init__", "trust", "is_shared"},
     Model: {"__init__"},
     testing.Platform: {"__init__", "entered"},

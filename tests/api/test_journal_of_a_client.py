@@ -4,6 +4,8 @@ import asyncio
 import json
 import shutil
 import sqlite3
+import subprocess
+import sys
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
@@ -11,12 +13,14 @@ import pytest
 import pytest_asyncio
 
 from edgora import AsyncClient, Journal, Program, order_for_kernel
+from edgora.foundation.systems import lock_byte
 from edgora.lab.platform_sim import SimulatedPlatform, sandbox_runner
 from support.platforms.embedded import binary
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
-PROGRAM = Program(binary('(module (memory (export "memory") 1) (func (export "_start")))'))
+EMPTY = binary('(module (memory (export "memory") 1) (func (export "_start")))')
+PROGRAM, FRESH = Program(EMPTY, seed=1), Program(EMPTY)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -35,6 +39,15 @@ async def kernel(edge: AsyncClient) -> bytes:
 
 async def mapped(edge: AsyncClient) -> bytes:
     (result,) = [result async for result in edge.map(PROGRAM, [b"item"])]
+    return result.task
+
+
+async def fresh_program(edge: AsyncClient) -> bytes:
+    return (await edge.run(FRESH)).task
+
+
+async def fresh_map(edge: AsyncClient) -> bytes:
+    (result,) = [result async for result in edge.map(FRESH, [b"item"])]
     return result.task
 
 
@@ -63,12 +76,59 @@ async def test_results_are_taken_up_only_if_their_client_was_never_closed(platfo
     assert sorted(edge.journal.tasks()) == sorted(got + others)
 
 
+@pytest.mark.parametrize("work", [fresh_program, fresh_map])
+async def test_a_returned_result_with_fresh_random_bytes_is_not_taken_up(platform, tmp_path: Path, work) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+    returned = await work(edge)
+    assert await work(restarted(platform, edge)) != returned
+    assert not list(tmp_path.glob("home/journal.maps/*"))
+
+
+async def test_nor_is_one_that_the_last_release_has_kept(platform, tmp_path: Path, monkeypatch) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+    with monkeypatch.context() as last_release:
+        last_release.setattr("edgora.client.maps.driver.Driver._closing", {"closed": True}, raising=False)
+        returned = await fresh_program(edge)
+    assert await fresh_program(restarted(platform, edge)) != returned
+
+
+async def test_an_unfinished_map_with_fresh_random_bytes_resumes_whole(platform, tmp_path: Path) -> None:
+    edge = platform.user(journal=Journal(tmp_path / "home/journal"))
+    async with edge.map(FRESH, [b"a", b"b"]) as results:
+        first = await anext(results)
+        again = restarted(platform, edge)
+    resumed, _ = [result async for result in again.map(FRESH, [b"a", b"b"])]
+    assert resumed.task == first.task
+
+
+async def test_of_two_processes_that_start_at_once_one_takes_up_an_interrupted_run(platform, tmp_path, monkeypatch):
+    """The other process gets in at the last moment before this one claims the run."""
+
+    def lock_after_the_other(descriptor: int, position: int) -> bool:
+        if not others:
+            code = f"import fcntl; fcntl.lockf(file := open({claims!r}, 'w'), fcntl.LOCK_EX, 1, {position}); input('.')"
+            others.append(subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            others[0].stdout.read(1)
+        return lock_byte(descriptor, position)
+
+    edge, others, claims = platform.user(journal=Journal(tmp_path / "journal")), [], f"{tmp_path}/journal.claims"
+    with pytest.raises(ZeroDivisionError):
+        await edge.run(FRESH, on_result=lambda _: 1 / 0)
+    (interrupted,) = edge.journal.tasks()
+    monkeypatch.setattr("edgora.client.keys.claims.lock_byte", lock_after_the_other)
+    try:
+        assert await fresh_program(edge) != interrupted
+    finally:
+        others[0].communicate(b"\n")
+    assert await fresh_program(edge) == interrupted
+
+
 @pytest.mark.parametrize("is_stored", [False, True])
 async def test_equal_runs_that_were_interrupted_together_each_go_on(platform, tmp_path: Path, is_stored: bool) -> None:
     edge = platform.user(journal=Journal(tmp_path / "journal") if is_stored else None)
-    failing = [edge.run(PROGRAM, on_result=lambda _: 1 / 0) for _ in range(3)]
-    await asyncio.gather(*failing, program(edge), return_exceptions=True)
-    again = await asyncio.gather(*(program(edge) for _ in range(3)))
+    failing = [edge.run(FRESH, on_result=lambda _: 1 / 0) for _ in range(3)]
+    await asyncio.gather(*failing, fresh_program(edge), return_exceptions=True)
+    again = await asyncio.gather(*(fresh_program(edge) for _ in range(3)))
     assert (len(set(again)), len(edge.journal.tasks())) == (3, 4)
 
 
@@ -102,7 +162,7 @@ async def test_a_client_that_lives_long_keeps_only_its_latest_results_on_disk(pl
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("work", [program, kernel, mapped])
+@pytest.mark.parametrize("work", [program, fresh_program, kernel, mapped])
 async def test_ended_tasks_add_nothing_to_a_start_and_a_call(platform, tmp_path: Path, monkeypatch, work) -> None:
     """It counts SQLite's instructions, which do not depend on the machine."""
     path, steps, connect = tmp_path / "journal", [], sqlite3.connect

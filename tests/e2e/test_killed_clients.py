@@ -1,4 +1,7 @@
-"""A client that is killed and started again pays for nothing twice. The map also loses a server, so it comes last."""
+"""A client that is killed and started again pays for no seeded call or item twice.
+
+The map also loses a server, so it comes last.
+"""
 
 import asyncio
 import json
@@ -33,8 +36,8 @@ def square(n):
 
 async def main(killed_after):
     async with AsyncClient() as edge:
-        await edge.call(abs, 0)
-        calls = [asyncio.ensure_future(edge.call(square, n)) for n in range(200)]
+        await edge.call(abs, 0, seed=1)
+        calls = [asyncio.ensure_future(edge.call(square, n, seed=1)) for n in range(200)]
         for done, call in enumerate(asyncio.as_completed(calls), 1):
             await call
             if done == killed_after:

@@ -25,17 +25,17 @@ class Filling(Journal):
 
     def __init__(self, path: Path, is_refused: Callable[[int, Mapping[str, Any]], bool]) -> None:
         super().__init__(path)
-        self._is_refused, self._notes = is_refused, 0
+        self._is_refused, self.notes = is_refused, 0
 
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
-        self._notes += 1
-        if self._is_refused(self._notes, fields):
+        self.notes += 1
+        if self._is_refused(self.notes, fields):
             raise DiskFull("the disk is full")
         super().note(task, stage, fields)
 
 
 def programs() -> list[Program]:
-    return [Program(EMPTY, args=[word]) for word in WORDS]
+    return [Program(EMPTY, args=[word], seed=1) for word in WORDS]
 
 
 async def in_turn(edge: AsyncClient) -> list[Result]:
@@ -51,7 +51,7 @@ async def at_once(edge: AsyncClient) -> list[Result]:
 
 
 async def mapped(edge: AsyncClient) -> list[Result]:
-    return [result async for result in edge.map(Program(EMPTY), WORDS)]
+    return [result async for result in edge.map(Program(EMPTY, seed=1), WORDS)]
 
 
 def tasks_of(platform: Virtual, address: bytes) -> set[bytes]:
@@ -76,6 +76,28 @@ def test_whichever_note_fails_each_paid_task_gives_a_result(platform, tmp_path, 
             assert [result.ok for result in results] == [True] * len(WORDS)
             assert {result.task for result in results} == tasks_of(platform, wallet.address), first
         else:
+            break
+    assert 6 < first < 99
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("stays_full", [True, False], ids=["for good", "for one note"])
+def test_whichever_note_fails_no_result_with_fresh_random_bytes_is_returned_twice(
+    platform, tmp_path, stays_full
+) -> None:
+    async def use(journal: Journal) -> list[Any]:
+        with closing(journal):
+            async with platform.async_client(wallet, journal=journal) as edge:
+                runs = (edge.run(Program(EMPTY, args=[word]), share=True) for word in WORDS)
+                return await asyncio.gather(*runs, return_exceptions=True)
+
+    for first in range(1, 100):
+        path, wallet = tmp_path / f"{first}", platform.wallet()
+        journal = Filling(path, lambda number, _, at=first: number == at or (stays_full and number > at))
+        before, after = platform.run(use(journal)), platform.run(use(Journal(path)))
+        for earlier, later in zip(before, after, strict=True):
+            assert isinstance(earlier, DiskFull) or earlier.task != later.task, first
+        if journal.notes < first:
             break
     assert 6 < first < 99
 

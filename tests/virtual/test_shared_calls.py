@@ -2,6 +2,7 @@
 
 import asyncio
 import random
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -148,7 +149,7 @@ async def test_a_module_that_does_not_compile_is_sent_once(platform, edge):
 def test_after_a_crash_any_client_takes_up_any_part_of_a_shared_task(tmp_path):
     async def use(numbers, *, is_killed=False):
         async with platform.async_client(wallet, journal=Journal(tmp_path / "journal")) as edge:
-            assert await together(*(edge.call(abs, -number) for number in numbers)) == list(numbers)
+            assert await together(*(edge.call(abs, -number, seed=1) for number in numbers)) == list(numbers)
             if is_killed:
                 edge.detach()
         return tasks(platform.simulated)
@@ -158,6 +159,46 @@ def test_after_a_crash_any_client_takes_up_any_part_of_a_shared_task(tmp_path):
         sent = platform.run(use(range(6), is_killed=True))
         assert [platform.run(use(part)) for part in ([0, 4], [2], [5, 1, 3])] == [sent] * 3
         assert platform.run(use([2])) == sent + 1, "a result that was handed over safely is not given again"
+
+
+def token():
+    import secrets
+
+    return secrets.token_hex(8)
+
+
+@pytest.mark.slow
+def test_no_token_of_a_shared_task_is_returned_twice_and_none_that_was_under_way_is_lost(tmp_path):
+    def client(folder):
+        return platform.async_client(wallet, journal=Journal(tmp_path / folder / "journal"))
+
+    async def tokens(edge, count):
+        edge.detach()  # it then closes as if it were killed
+        return await asyncio.gather(*(edge.call(token) for _ in range(count)))
+
+    async def life(folder, count):
+        async with client(folder) as edge:
+            return await tokens(edge, count)
+
+    async def kill_under_way():
+        async with client("first") as edge:
+            running = asyncio.create_task(tokens(edge, 6))
+            await platform.simulated.until(lambda: any("shares" in one for one in edge.journal.tasks().values()))
+            shutil.copytree(tmp_path / "first", tmp_path / "killed")
+            return await running
+
+    async def side_by_side():
+        async with client("killed") as one, client("killed") as other:
+            return [token for edge in (one, other, one, other) for token in await tokens(edge, 1)]
+
+    with python_offered(), Virtual() as platform:
+        wallet = platform.wallet()
+        paid = platform.run(kill_under_way())
+        sent = tasks(platform.simulated)
+        resumed = [*platform.run(life("killed", 2)), *platform.run(side_by_side())]
+        assert (sorted(resumed), tasks(platform.simulated)) == (sorted(paid), sent)
+        for folder in ("first", "killed"):
+            assert set(platform.run(life(folder, 6))).isdisjoint(paid)
 
 
 @pytest.mark.slow

@@ -23,7 +23,7 @@ async def kernel(edge: AsyncClient) -> list[Any]:
 
 async def last_two(edge: AsyncClient) -> list[Any]:
     """The first of `at_once` departs alone, and these two have shared a task."""
-    return [await edge.run(Program(EMPTY, args=[word], name="other"), share=True) for word in "bc"]
+    return [await edge.run(Program(EMPTY, args=[word], name="other", seed=1), share=True) for word in "bc"]
 
 
 class User:
@@ -85,6 +85,11 @@ def test_a_map_that_was_interrupted_is_refused_too(user: User) -> None:
     user.under_the_last_release(lambda edge: edge.resume(), is_killed=False)
     with pytest.raises(Refused, match="has left task"):
         user(mapped)
+
+
+def test_results_that_were_returned_refuse_no_work_with_fresh_random_bytes(user: User) -> None:
+    user.under_the_last_release(at_once)
+    assert user(lambda edge: edge.run(Program(EMPTY), share=True)).ok
 
 
 def test_a_shared_task_may_hold_a_call_of_any_name(user: User) -> None:

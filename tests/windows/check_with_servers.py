@@ -21,7 +21,7 @@ CALLER = """
 import sys
 from edgora import Client
 with Client() as edge:
-    print(edge.call(pow, 2, 10))
+    print(edge.call(pow, 2, 10, seed=1))
     sys.stdin.read()
 """
 GATEWAY = """
@@ -96,7 +96,7 @@ def test_a_killed_process_leaves_its_paid_result_and_a_living_one_keeps_it():
 
     def call():
         with Client() as edge:
-            assert edge.call(pow, 2, 10) == 1024
+            assert edge.call(pow, 2, 10, seed=1) == 1024
 
     with python(CALLER) as other:
         assert other.stdout.readline() == "1024\n", other.stderr.read()

@@ -185,7 +185,7 @@ class Operations[ItemsT: Items, MapT, ModelT, ChannelT, OffloadedT](ABC):
 
         Limits that you did not set start small. An attempt that meets one is paid, and the next gets more, within the
         plan's `maximum`. With a `Journal`, later runs start with what the module needed, and an equal call takes up a
-        run whose client was killed. Ctrl-C cancels the task, for the price of what it has used; so does cancelling
+        run that a kill has interrupted. Ctrl-C cancels the task, for the price of what it has used; so does cancelling
         the call in asyncio.
 
         `run("sobel", Path("photo.jpg"))` runs a bundled kernel on a file of any size, and returns a `KernelResult`.

@@ -198,7 +198,7 @@ class Shell[
     def detach(self) -> None:
         """Prepare for a restart. From now on, runs and maps that are interrupted leave their tasks running.
 
-        Once this client is closed, the next one with its `Journal` takes up its tasks and results, as after a kill.
+        Once this client is closed, the next one with its `Journal` goes on from there, as after a kill.
         """
         self.session.is_detached = True
         self._leave_results()
@@ -255,7 +255,7 @@ class Shell[
             case Entropy(octets):
                 return os.urandom(octets)
             case WriteJournal(task, stage, fields):
-                if self._handover is not None and fields.get("closed") is True:
+                if self._handover is not None and fields.get("closed") is True and not fields.get("returned"):
                     self._handover.add(task)
                 self.journal.note(task, stage, fields)
             case ReadJournal():

@@ -27,6 +27,13 @@ class Claims:
         self._names.add(name)
         self._at_byte(name, lock_byte)
 
+    def take(self, name: str) -> bool:
+        """Add a name unless somebody has it, and return whether it was added. Of several processes, one succeeds."""
+        if name in self._names or self._at_byte(name, lock_byte) is False:
+            return False
+        self._names.add(name)
+        return True
+
     def discard(self, name: str) -> None:
         self._names.discard(name)
         self._at_byte(name, unlock_byte)

@@ -146,6 +146,8 @@ class Attempts:
     """Whether the steps of each task are reported as progress."""
     is_single: bool
     """See `Settings`."""
+    is_fresh: bool
+    """See `Driver.is_fresh`."""
     is_last: Callable[[Attempt], bool] = lambda _: False
     """See `Schedule`."""
     signed: dict[Attempt, bytes] = field(default_factory=dict)

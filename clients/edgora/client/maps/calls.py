@@ -51,6 +51,7 @@ class CallWork:
         self._limits = limits
         self._plans: dict[Hashable, tuple[ProgramWork, Program]] = {}
         """For the sandbox, and for each native function with the packages that it asks of an environment."""
+        self.is_fresh = limits.get("seed") is None
         self.may_repeat = may_repeat(limits.get("deadline"))
 
     def open(self, session: Session, first: Any, /) -> Flow[None]:

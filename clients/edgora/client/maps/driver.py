@@ -21,7 +21,7 @@ from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Accepted, Attempts, Checked, Ended, ShortOfMoney, Withdrawn
 from edgora.client.maps.progress import Bar, MapProgress
 from edgora.client.maps.proof import ProofWriter
-from edgora.client.maps.resuming import Interrupted, ResultFolder, interrupted_maps, units_field, with_outgrown
+from edgora.client.maps.resuming import Interrupted, ResultFolder, claim_interrupted, units_field, with_outgrown
 from edgora.client.maps.schedule import Attempt, Schedule
 from edgora.client.maps.sizing import Place, Unit
 from edgora.client.maps.stopping import until_first_wait
@@ -31,7 +31,7 @@ from edgora.client.network.steps import Entropy, Flow, Now, Pause, ReadJournal, 
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.raising import add_note
 from edgora.client.tasks.delivery import Delivery
-from edgora.client.tasks.records import RELEASE
+from edgora.client.tasks.records import RELEASE, RETURNED
 from edgora.client.tasks.releases import refuse_second_payment
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.ticket import Ticket
@@ -185,6 +185,11 @@ class Driver:
     def is_single(self) -> bool:
         return self._settings.is_single
 
+    @property
+    def is_fresh(self) -> bool:
+        """Whether a result that it has returned must never be taken up. Under a named bill, only the same request can."""
+        return self._work.is_fresh and self._bill is None
+
     def steps(self, post: Callable[[Any], None]) -> MapFlow[None]:
         """`post` may be called from any flow."""
         began_ms = yield Perform(flow_of(Now()))
@@ -263,9 +268,14 @@ class Driver:
         if self._attempts is None:
             return
         if self._delivered:
-            yield WriteJournal(self._delivered[-1][-1], "delivered", {"closed": True})
+            yield WriteJournal(self._delivered[-1][-1], "delivered", self._closing)
         if self._attempts.results is not None:
             yield from in_thread(self._attempts.results.remove)
+
+    @property
+    def _closing(self) -> Mapping[str, bool]:
+        """The fields that mark the map's end on one of its tasks."""
+        return {"closed": True, **(RETURNED if self.is_fresh else {})}
 
     def _abandon(self, attempts: Attempts, tasks: Sequence[bytes]) -> Flow[bool]:
         """Return whether none of the tasks runs on."""
@@ -285,8 +295,10 @@ class Driver:
         trust, _ = session.known()
         earlier = Interrupted((yield Entropy(8)).hex(), (), {}, 0, 0)
         if self._settings.resumes:
-            earlier = next(interrupted_maps((yield ReadJournal()), key, hex0x(trust.id), session.open_runs), earlier)
-        session.open_runs.add(earlier.id)
+            entries = yield ReadJournal()
+            found = claim_interrupted(entries, key, hex0x(trust.id), session.open_runs, is_fresh=self.is_fresh)
+            earlier = next(found, earlier)
+        session.open_runs.take(earlier.id)  # if it is the new one
         self._claims.append(earlier.id)
         earlier = with_outgrown(earlier)
         return earlier if self.is_single else earlier.without_old_costs()
@@ -308,7 +320,9 @@ class Driver:
             self._bill.costs |= {task: int(one["cost"]) for task, one in earlier.entries.items() if "cost" in one}
         settings = self._settings
         if settings.resumes and self._bill is None and not earlier.entries:  # a bill has the same key in each release
-            yield from refuse_second_payment(session, work.name, key, may_share=self.sharing is not None)
+            yield from refuse_second_payment(
+                session, work.name, key, may_share=self.sharing is not None, is_fresh=self.is_fresh
+            )
         if tasks := [recalled.task for recalled in earlier.recalled]:
             yield Tell("resumed", f"going on with {_named(tasks)} of an interrupted run; nothing is paid twice")
         if self._proof is not None:
@@ -339,6 +353,7 @@ class Driver:
             report=post,
             tells_all=settings.tells_all,
             is_single=settings.is_single,
+            is_fresh=self.is_fresh,
             source=settings.source,
             is_last=schedule.is_last,
         )

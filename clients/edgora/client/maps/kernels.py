@@ -160,6 +160,7 @@ class KernelWork(Trusting):
 
     form: Form = "kernel"
     reads_files = True
+    is_fresh = False
 
     def __init__(
         self,

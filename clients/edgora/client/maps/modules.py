@@ -33,6 +33,7 @@ class ModuleWork(ProgramWork):
         program = program.current() if program.may_change else program
         self.program, self._inline = program, inline
         self.name, self.fingerprint = program.name, f"{program.fingerprint()} {program.is_verified}"
+        self.is_fresh = program.is_fresh
         self.may_repeat = may_repeat(program.patience_ms, lock=program.lock)
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:

@@ -8,6 +8,7 @@ The journal entry of an attempt has these fields beside a ticket's:
     cost, most     once it has ended: its cost, and the most that this can come to
     raised         like `units`, for an attempt that has met a limit
     closed         on one attempt, once the map has run to its end
+    returned       beside `closed`, if its results had fresh random bytes, and so serve no other map
 
 Servers keep a result for an hour, and a map may take days. So results are kept in a folder beside the journal's file.
 """
@@ -34,7 +35,7 @@ from edgora.client.maps.sizing import Unit
 from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery
-from edgora.client.tasks.records import Entries, Indexed, Record, all_with, newest_with, open_maps
+from edgora.client.tasks.records import Entries, Indexed, Record, all_with, is_closed, newest_with, open_maps
 from edgora.client.tasks.stored.database import writing
 from edgora.client.tasks.stored.handover import RESULTS_KEPT_MS, is_held, results_folder
 from edgora.client.tasks.ticket import Ticket, ticket_of
@@ -61,27 +62,29 @@ class Interrupted(NamedTuple):
 
     def without_old_costs(self) -> "Interrupted":
         """A map that had ended may be another one with the same first item. Only its tasks that are of use will count."""
-        if not any(fields.get("closed") for fields in self.entries.values()):
+        if not is_closed(self.entries.items()):
             return self
         recalled = [one._replace(reserve=0) if "most" in self.entries[one.task] else one for one in self.recalled]
         return self._replace(recalled=recalled, cost=0, most=0)
 
 
-def interrupted_maps(entries: Entries, key: str, genesis_id: str, running: Claims) -> Iterator[Interrupted]:
-    """Yield each map with this key that is to go on, and is not among those `running`.
+def claim_interrupted(
+    entries: Entries, key: str, genesis_id: str, running: Claims, *, is_fresh: bool = False
+) -> Iterator[Interrupted]:
+    """Yield each map with this key that is to go on, after adding it to those `running`.
 
-    A program that was killed makes its calls again in their order. So the maps that it had ended come first, and then
-    the others, oldest first.
+    A program that was killed makes its calls again in their order. So the maps that it had ended come first, unless the
+    work `is_fresh`, and then the others, oldest first.
     """
-    for map_id in entries.orphans(key) if isinstance(entries, Indexed) else ():
-        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
-        if any(fields["genesis_id"] == genesis_id for fields in own.values()):
-            yield recall(map_id, own)
-    for map_id in open_maps(entries, key):
-        own = {} if map_id in running else dict(all_with(entries, "map", map_id))
-        is_closed = any(fields.get("closed") for fields in own.values())  # another process may just have ended it
-        if not is_closed and any(fields["genesis_id"] == genesis_id for fields in own.values()):
-            yield recall(map_id, own)
+    orphans = entries.orphans(key) if isinstance(entries, Indexed) and not is_fresh else ()
+    for map_ids, may_be_closed in ((orphans, True), (open_maps(entries, key), False)):
+        for map_id in map_ids:
+            if running.take(map_id):  # before it is read, since until then another process may end it
+                own = all_with(entries, "map", map_id)
+                if any(one["genesis_id"] == genesis_id for _, one in own) and (may_be_closed or not is_closed(own)):
+                    yield recall(map_id, dict(own))
+                else:
+                    running.discard(map_id)
 
 
 def recall(map_id: str, own: Mapping[bytes, Record]) -> Interrupted:

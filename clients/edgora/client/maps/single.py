@@ -57,6 +57,7 @@ class PlannedWork(ProgramWork):
         limits = program.run_ms, program.memory_pages, program.output_bytes, program.fuel_limit, program.max_cost
         self.fingerprint = sha256(repr((self._job, limits, program.is_verified)).encode()).hexdigest()
         """Release 0.2.0 stored this as `request`."""
+        self.is_fresh = program.is_fresh
         self.may_repeat = may_repeat(program.patience_ms)  # also by lock: one run has few to wait for
 
     def open(self, session: Session, _first: Any, /) -> Flow[None]:
@@ -157,7 +158,7 @@ class RunDriver(Driver):
         agreed = self._work.plan
         yield from adopt_released_run(self._session, self._work.fingerprint, key, first, agreed.quote.settling)
         while (earlier := (yield from super()._recall(key, first))).entries and not earlier.recalled:
-            yield from _close(list(earlier.entries)[-1])
+            yield from self._close(list(earlier.entries)[-1])
         # Neither the total that was shown then is exceeded, nor by new attempts the one that is shown now.
         total = earlier.most + sum(task.reserve for task in earlier.recalled) + agreed.maximum
         total = min([total, *(int(fields["total"]) for fields in earlier.entries.values())])
@@ -253,15 +254,14 @@ class RunDriver(Driver):
         if not is_cancelled:
             yield Tell("interrupted", "it is too late to cancel the task; run the same again for its result")
             return
-        yield from _close(task)
+        yield from self._close(task)
         cost = format_money(int(state.cost or state.amount)) if state.state in PAST_ASSIGNED else "what it has used"
         yield Tell("interrupted", f"the task is cancelled, and costs {cost}")
 
     def forget(self) -> Flow[None]:
         if self._tasks:
-            yield from _close(self._tasks[-1])
+            yield from self._close(self._tasks[-1])
 
-
-def _close(task: bytes) -> Flow[None]:
-    """Record that a run has ended with this attempt, so that an equal one starts anew."""
-    yield WriteJournal(task, (yield ReadJournal())[task]["stage"], {"closed": True})
+    def _close(self, task: bytes) -> Flow[None]:
+        """Record that the run has ended with this attempt, so that an equal one starts anew."""
+        yield WriteJournal(task, (yield ReadJournal())[task]["stage"], self._closing)

@@ -56,6 +56,8 @@ class Computation(Protocol):
     reads_files: bool
     """Whether `units` may block."""
     may_repeat: bool
+    is_fresh: bool
+    """Whether its runs get the date and new random bytes. A result that it has returned then never serves again."""
 
     def open(self, session: Session, first: Any, /) -> Flow[None]:
         """Learn what the servers allow, given the first item. Raises Refused if none would take this work."""
@@ -83,6 +85,7 @@ class ProgramWork:
 
     plan: Plan
     surcharge = 0
+    is_fresh = False
 
     def top_for(self, _unit: Unit, /) -> AttemptLimits:
         return self.plan.ladder.top

@@ -228,6 +228,11 @@ class Program(Trusting):
         return sum(file.size for file in self.files) + (len(self.stdin) if isinstance(self.stdin, bytes) else 0)
 
     @property
+    def is_fresh(self) -> bool:
+        """Whether each run gets the date and new random bytes, so that no result can stand in for another."""
+        return self._has_entropy and self.seed is None
+
+    @property
     def has_files(self) -> bool:
         """Whether the program is given files by name."""
         return bool(self._named)
@@ -317,7 +322,7 @@ class Program(Trusting):
         argv, env, files = given.argv, given.env, given.files
         if (self.is_script or self.is_function) and self.seed is None and not self.accept_differences:
             env += self._file_times()
-        if self._has_entropy and self.seed is None:
+        if self.is_fresh:
             salt, time_ms = (0, _YEAR_2000_MS) if keys is None else self.entropy or fresh_entropy()
             env += (f"EDGORA_SALT={salt:032x}", f"EDGORA_TIME_MS={time_ms:015d}")
         if self.is_script:

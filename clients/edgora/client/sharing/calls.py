@@ -21,12 +21,12 @@ from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing
 from edgora.client.keys.trust import hex0x
 from edgora.client.maps.attempts import Attempts
 from edgora.client.maps.driver import Alone, Driver, Shared
-from edgora.client.maps.resuming import interrupted_maps
+from edgora.client.maps.resuming import claim_interrupted
 from edgora.client.maps.schedule import Attempt
 from edgora.client.maps.sizing import PACK_BYTES
 from edgora.client.network.steps import Entropy, Flow, ReadJournal, Tell, WriteJournal
-from edgora.client.sharing.task import MAP_KEY, Part, Request, SharedTask, listed_shares
-from edgora.client.tasks.records import newest_with
+from edgora.client.sharing.task import MAP_KEY, Part, Request, SharedTask, is_returned, listed_shares, note_returned
+from edgora.client.tasks.records import Entries, newest_with
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.tasks.runtimes import kind_of
 from edgora.wire.tasks.shares import MAX_SHARES, SHARE_FUEL
@@ -96,6 +96,8 @@ class _Ride:
     has_ended: bool = False
     left: set[int] = field(default_factory=set)
     """For an earlier one, the places whose calls have not been made again."""
+    entries: Entries = field(default_factory=dict)
+    """For an earlier one, the journal, in which other clients may use up its places at any time."""
 
 
 @dataclass(eq=False)
@@ -110,6 +112,10 @@ class Sharer:
     """None if it cannot share a new task."""
     ride: _Ride | None = None
     taken_up: list[_Ride] = field(default_factory=list)
+    claims: list[str] = field(default_factory=list)
+    """On the places that it has taken up, if it `is_fresh`."""
+    unnoted: tuple[bytes, int] | None = None
+    """The task and the place of its result, if it must itself note that it returns it."""
     attempts: Attempts = field(init=False)
     attempt: Attempt = field(init=False)
 
@@ -130,12 +136,32 @@ class Sharer:
         self.calls.pass_turn(self)
 
     def leave(self) -> Flow[None]:
-        if (task := self.calls.leave(self)) is not None:
-            yield from task.cancel()
-        for ride in self.taken_up:  # this client closes that task's map, though its other calls may come in another
-            if ride.task_id is not None:
-                stage = (yield ReadJournal())[ride.task_id]["stage"]
-                yield WriteJournal(ride.task_id, stage, {"job": MAP_KEY, "left": sorted(ride.left)})
+        try:
+            if (task := self.calls.leave(self)) is not None:
+                yield from task.cancel()
+            for ride in self.taken_up:  # this client closes that task's map, though its other calls may come in another
+                if ride.task_id is not None:
+                    stage = (yield ReadJournal())[ride.task_id]["stage"]
+                    yield WriteJournal(ride.task_id, stage, {"job": MAP_KEY, "left": sorted(ride.left)})
+            if self.unnoted is not None:
+                yield from note_returned(*self.unnoted)
+        finally:
+            while self.claims:
+                self.attempts.session.open_runs.discard(self.claims.pop())
+
+    def claim(self, ride: _Ride, place: int) -> bool:
+        """Return whether it may have the result in a place of an earlier task."""
+        if not self.is_fresh:
+            return True
+        assert ride.earlier is not None
+        if not self.attempts.session.open_runs.take(name := f"place {place} of {ride.earlier}"):
+            return False
+        self.claims.append(name)
+        return not is_returned(ride.entries, ride.earlier, place)
+
+    @property
+    def is_fresh(self) -> bool:
+        return self.attempts.is_fresh
 
     @property
     def key(self) -> str:
@@ -165,10 +191,10 @@ class Sharer:
                 quote = quote.usual
         if attempt.allowance is None or quote.maximum <= attempt.allowance:
             self.request, self.size = (
-                Request(self.key, draft, order, quote, (yield Entropy(32)), speed),
+                Request(self.key, draft, order, quote, (yield Entropy(32)), speed, self.is_fresh),
                 len(order.plaintext),
             )
-            self.line = _common_terms(order, quote), *(file.fingerprint for file in draft.files)
+            self.line = _common_terms(order, quote), self.is_fresh, *(file.fingerprint for file in draft.files)
 
 
 def _common_terms(order: Order, quote: Quote) -> Order:
@@ -210,17 +236,18 @@ class SharedCalls:
         entries, session = (yield ReadJournal()), self._session
         with self._lock:
             genesis_id = hex0x(session.known()[0].id)
-            for earlier in interrupted_maps(entries, MAP_KEY, genesis_id, session.open_runs):
-                self._list_places(next(iter(earlier.entries.values())), is_closed=False)
+            for earlier in claim_interrupted(entries, MAP_KEY, genesis_id, session.open_runs):
+                session.open_runs.discard(earlier.id)  # until a call needs it
+                self._list_places(entries, next(iter(earlier.entries.values())), is_closed=False)
             for _, fields in islice(newest_with(entries, "job", MAP_KEY), _RECALLED_TASKS):
                 if fields["genesis_id"] == genesis_id:
-                    self._list_places(fields, is_closed=True)
+                    self._list_places(entries, fields, is_closed=True)
             self._must_read = False
 
-    def _list_places(self, fields: Mapping[str, Any], *, is_closed: bool) -> None:
+    def _list_places(self, entries: Entries, fields: Mapping[str, Any], *, is_closed: bool) -> None:
         if fields["map"] not in self._known_maps:
             self._known_maps.add(fields["map"])
-            ride = _Ride({}, earlier=fields["map"])
+            ride = _Ride({}, earlier=fields["map"], entries=entries)
             for place, (key, _) in enumerate(listed_shares(fields["shares"])):
                 if not is_closed or place in fields["left"]:
                     ride.left.add(place)
@@ -272,14 +299,15 @@ class SharedCalls:
         while self._interrupted.get(call.key):
             ride, place = self._interrupted[call.key].popleft()
             assert ride.earlier is not None
-            if ride.task is None and ride.earlier in self._session.open_runs:  # another client has taken it up
-                continue
             if ride.task is not None and ride.has_ended and ride.task.failure:  # the journal lists it anew
+                continue
+            if not call.claim(ride, place):
+                continue
+            if ride.task is None and not self._session.open_runs.take(ride.earlier):  # another client has taken it up
                 continue
             ride.calls[place], call.ride, call.state = call, ride, _State.RIDING
             call.taken_up.append(ride)
             if ride.task is None:
-                self._session.open_runs.add(ride.earlier)
                 self._start(ride, ())
             elif ride.has_ended:
                 self._hand_out(ride)
@@ -330,6 +358,8 @@ class SharedCalls:
             ride.left.discard(place)
             cost, most, ticket, delivery = parts[place] if parts else Part()
             if ticket is not None and delivery is not None:
+                if call.is_fresh and not ride.task.has_noted_return:
+                    call.unnoted = ticket.task, place
                 self._report(call, Shared(call.attempt, ticket, delivery, most))
             elif ride.task.failure is not None:
                 self._report(call, ride.task.failure)

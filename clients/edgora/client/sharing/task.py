@@ -2,6 +2,9 @@
 
 Its entry in the journal has the field `shares`: for each call "KEY:FUEL:PAGES:BYTES", with the `map_key` of its own map.
 Once a client has taken up a part of an interrupted task, `left` has the other places, and `job` is `MAP_KEY`.
+
+A call with fresh random bytes must not get a result that another has returned. A closed task's own calls have returned
+theirs, unless a later client has closed it (`is_taken_up`). Then "returned N" marks each such place that is used up.
 """
 
 # ruff: noqa: ARG002 - with one unit, little of what the protocols pass is needed
@@ -28,7 +31,7 @@ from edgora.client.maps.work import Draft, Form
 from edgora.client.network.steps import Entropy, Flow, ReadJournal, WriteJournal
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.tasks.delivery import Delivery, NoResult, ResultExpired, Share
-from edgora.client.tasks.records import all_with
+from edgora.client.tasks.records import RETURNED, Entries, all_with, is_closed
 from edgora.client.tasks.stored.database import DiskFull
 from edgora.client.tasks.ticket import Ticket
 from edgora.wire.encoding.codec import decode, encode
@@ -57,6 +60,7 @@ class Request(NamedTuple):
     quote: Quote
     salt: bytes
     speed: int
+    is_fresh: bool
 
     @property
     def limits(self) -> AttemptLimits:
@@ -76,6 +80,17 @@ def listed_shares(field: str) -> list[tuple[str, AttemptLimits]]:
     return [(key, AttemptLimits(*map(int, limits))) for key, *limits in (one.split(":") for one in field.split())]
 
 
+def is_returned(entries: Entries, map_id: str, place: int) -> bool:
+    """Return whether a call with fresh random bytes may have returned the result in this place of a shared task."""
+    attempts = all_with(entries, "map", map_id)
+    noted = {name for _, fields in attempts for name in fields}
+    return f"returned {place}" in noted or (is_closed(attempts) and "is_taken_up" not in noted)
+
+
+def note_returned(task: bytes, place: int) -> Flow[None]:
+    yield WriteJournal(task, (yield ReadJournal())[task]["stage"], {f"returned {place}": True, **RETURNED})
+
+
 @dataclass
 class _SharedWork:
     """A `Computation` whose one unit is all the calls. Without requests, it only takes up an earlier task."""
@@ -85,6 +100,7 @@ class _SharedWork:
     name = fingerprint = _FINGERPRINT
     reads_files = False
     may_repeat = True
+    is_fresh: bool = False
 
     def open(self, session: Session, first: Any, /) -> Flow[None]:
         if self.requests:  # the price must also pay for forwarding the input, or no server would ever take the task
@@ -166,13 +182,16 @@ class SharedTask(Driver):
         budget = sum(request.quote.maximum for request in requests) or None
         source = requests[0].quote.source if requests else None
         settings = Settings(total=1, is_single=True, budget=budget, source=source)
-        super().__init__(session, _SharedWork(requests), settings, None)
+        super().__init__(session, _SharedWork(requests, is_fresh=any(one.is_fresh for one in requests)), settings, None)
         self._on_accepted, self._on_end, self._earlier = on_accepted, on_end, earlier
         self._claims += [earlier] if earlier else []
         self._post: Callable[[Any], None] | None = None
         self._last_task: bytes | None = None
         self._call_keys = [request.key for request in requests]
+        self._takes_up_open = False
         self.is_unwanted = False
+        self.has_noted_return = False
+        """Whether the journal says that all its calls have their results."""
         self.parts: Sequence[Part] = ()
         """One for each call, unless no task has ended."""
         self.failure: Exception | None = None
@@ -209,7 +228,9 @@ class SharedTask(Driver):
 
     def forget(self) -> Flow[None]:
         if self._last_task is not None and not (self.failure or self.is_unwanted):
-            yield WriteJournal(self._last_task, (yield ReadJournal())[self._last_task]["stage"], {"closed": True})
+            fields = {**self._closing, **({"is_taken_up": True} if self._takes_up_open else {})}
+            yield WriteJournal(self._last_task, (yield ReadJournal())[self._last_task]["stage"], fields)
+            self.has_noted_return = self._earlier is None
 
     def release(self) -> None:
         """This is the last step of every map, so the journal is complete before any caller can close its client."""
@@ -219,7 +240,7 @@ class SharedTask(Driver):
     def _recall(self, _key: str, _first: Unit, /) -> Flow[Interrupted]:
         if self._earlier is not None:
             entries = dict(all_with((yield ReadJournal()), "map", self._earlier))
-            self._last_task = next(reversed(entries), None)
+            self._last_task, self._takes_up_open = next(reversed(entries), None), not is_closed(entries.items())
             return recall(self._earlier, entries)
         self._claims.append((yield Entropy(8)).hex())
         self._session.open_runs.add(self._claims[0])

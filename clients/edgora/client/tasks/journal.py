@@ -16,7 +16,7 @@ from collections.abc import Container, Iterator, Mapping
 from pathlib import Path
 from typing import Any, cast
 
-from edgora.client.tasks.records import FINAL_STAGES, Entries, Indexed, Key, Record, stage_after
+from edgora.client.tasks.records import FINAL_STAGES, RETURNED, Entries, Indexed, Key, Record, stage_after
 from edgora.client.tasks.stored import table
 from edgora.client.tasks.stored.database import Database
 from edgora.client.tasks.stored.handover import UnsavedResults, orphans
@@ -77,7 +77,8 @@ class Journal(MemoryJournal):
     def note(self, task: bytes, stage: str, fields: Mapping[str, Any]) -> None:
         database, now_ms = self._up_to_date(), _unix_ms()
         is_new = stage in {"locking", "signed"}
-        with database.transaction(flush=is_new):  # the nodes can report later stages again
+        # The nodes can report later stages again, but not that a caller has got the result.
+        with database.transaction(flush=is_new or RETURNED.items() <= fields.items()):
             table.write(database, task, {**fields, "stage": stage}, now_ms)
             if is_new and now_ms >= self._forgets_ms:
                 self._forgets_ms = forget_some(database, now_ms)

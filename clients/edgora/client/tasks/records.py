@@ -1,7 +1,7 @@
 """What the journal knows of a task, and how flows search for it without reading all the others."""
 
 from abc import abstractmethod
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from importlib import import_module
 from itertools import islice
 from typing import Any, Literal, Required, TypeAlias, TypedDict, cast
@@ -17,6 +17,8 @@ RETENTION_MS = 3_600_000
 # To the rules of layers, a plain import of the root would be one of all the names that it loads on demand.
 RELEASE: Mapping[str, str] = {"edgora_release": import_module("edgora").__version__}
 """Marks a map as known to this release. It is a remark, since a new column would shut the release before out."""
+RETURNED: Mapping[str, bool] = {"returned": True}
+"""Marks a note after which a result with fresh random bytes goes to its caller, and to nobody else. A remark too."""
 SHARED = ""
 """The `work_name` of a shared task, which does not list the names of its calls."""
 _FOREVER = 2**63 - 1
@@ -132,6 +134,11 @@ def open_maps(entries: Entries, key: str) -> list[str]:
     recent = [record for _, record in newest_with(entries, "map_key", key)]
     closed = {record["map"] for record in recent if record.get("closed")}
     return list(dict.fromkeys(record["map"] for record in reversed(recent) if record["map"] not in closed))
+
+
+def is_closed(attempts: Iterable[tuple[bytes, Mapping[str, Any]]]) -> bool:
+    """Return whether a map has run to its end, given all its tasks."""
+    return any(record.get("closed") for _, record in attempts)
 
 
 def stage_after(earlier: Mapping[str, Any] | None, stage: str) -> str:

@@ -8,13 +8,17 @@ a name is too little to take a result by. So the user has to decide.
 from edgora.client.account.session import Session
 from edgora.client.keys.trust import hex0x
 from edgora.client.network.steps import Flow, ReadJournal, WriteJournal
-from edgora.client.tasks.records import RELEASE, SHARED, Entries, Indexed, Record, work_name
+from edgora.client.tasks.records import RELEASE, SHARED, Entries, Indexed, Record, all_with, is_closed, work_name
 from edgora.wire.errors import Refused
 
 
-def refuse_second_payment(session: Session, name: str, key: str, *, may_share: bool) -> Flow[None]:
+def refuse_second_payment(session: Session, name: str, key: str, *, may_share: bool, is_fresh: bool) -> Flow[None]:
     """Raise Refused if work that has found no interrupted map of its `key` may be what another release has begun."""
-    found = _leftovers(session, (yield ReadJournal()), {name, SHARED} if may_share else {name})
+    entries = yield ReadJournal()
+    found = _leftovers(session, entries, {name, SHARED} if may_share else {name})
+    if is_fresh:  # it would not take up a result that was returned, so it does not pay twice for one
+        ended = {one for one in {record["map"] for _, record in found} if is_closed(all_with(entries, "map", one))}
+        found = [(task, record) for task, record in found if record["map"] not in ended]
     if not found or any(key in str(record.get("shares", "")) for _, record in found):  # it has its place in that task
         return
     task, record = found[-1]

@@ -50,11 +50,12 @@ def python(path: Path, code: str) -> int:
     return subprocess.run([sys.executable, "-c", start + code, path], check=False).returncode
 
 
-def test_the_first_note_of_a_task_is_flushed(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(("stage", "fields"), [("signed", {}), ("delivered", {"closed": True, "returned": True})])
+def test_what_no_node_could_tell_again_is_flushed(path: Path, monkeypatch, stage: str, fields: dict) -> None:
     """A kill cannot show that, so SQLite is asked."""
     connect, opened = sqlite3.connect, []
     monkeypatch.setattr(sqlite3, "connect", lambda *args, **how: opened.append(connect(*args, **how)) or opened[-1])
-    (journal := Journal(path)).note(TASK, "signed", {})
+    (journal := Journal(path)).note(TASK, stage, fields)
     assert opened[-1].execute("PRAGMA synchronous").fetchone() == (2,)  # FULL
     journal.close()
 

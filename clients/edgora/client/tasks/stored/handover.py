@@ -2,6 +2,8 @@
 
 A client that has handed over a result has a file in `PATH.open`, and a claim on that file's name. Closing removes both, and
 a kill only the claim. So a file without a claim is that of a killed client, whose results an identical call reuses.
+
+Work with fresh random bytes is never noted here: an identical call must get another result (`records.RETURNED`).
 """
 
 import os
