@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import signal
+import stat
 import sys
 import threading
 import time
@@ -18,6 +19,7 @@ __all__ = [
     "around_fork",
     "changed_ns",
     "is_byte_locked",
+    "is_null_device",
     "is_on_network",
     "lock_byte",
     "lock_file",
@@ -29,6 +31,7 @@ __all__ = [
     "unlock_byte",
     "usable_cores",
     "user_cache",
+    "waiting_bytes",
     "when_not_in_use",
 ]
 
@@ -102,6 +105,46 @@ def is_byte_locked(descriptor: int, position: int) -> bool:
     if is_free := _probe_byte(descriptor, position):
         unlock_byte(descriptor, position)
     return not is_free
+
+
+# ---- standard input
+
+
+def is_null_device(descriptor: int) -> bool:
+    """Raises OSError. On Windows, a console looks the same."""
+    status = os.fstat(descriptor)
+    return stat.S_ISCHR(status.st_mode) and os.path.samestat(status, Path(os.devnull).stat())
+
+
+def waiting_bytes(descriptor: int) -> int | None:
+    """Return how much a file or pipe has left to read, without taking any. None for a pipe that is open and silent.
+
+    A terminal, a device and a closed descriptor have nothing.
+    """
+    try:
+        status = os.fstat(descriptor)
+        if stat.S_ISREG(status.st_mode):
+            return max(0, status.st_size - os.lseek(descriptor, 0, os.SEEK_CUR))
+        return _piped_bytes(descriptor) if stat.S_ISFIFO(status.st_mode) or stat.S_ISSOCK(status.st_mode) else 0
+    except OSError:
+        return 0
+
+
+if sys.platform == "win32":
+
+    def _piped_bytes(descriptor: int) -> int | None:
+        count = ctypes.c_ulong()
+        handle = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor))
+        return (count.value or None) if _KERNEL.PeekNamedPipe(handle, None, 0, None, ctypes.pointer(count), None) else 0
+
+else:
+    import select
+    import termios
+
+    def _piped_bytes(descriptor: int) -> int | None:
+        if not select.select([descriptor], [], [], 0)[0]:
+            return None
+        return int.from_bytes(fcntl.ioctl(descriptor, termios.FIONREAD, bytes(4)), sys.byteorder)
 
 
 # ---- files

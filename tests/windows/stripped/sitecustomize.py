@@ -9,10 +9,12 @@ import fcntl
 import importlib
 import locale
 import os
+import select
 import signal
 import socket
 import struct
 import sys
+import termios
 import types
 
 for name in ("concurrent.futures.thread", "multiprocessing.connection", "random", "shutil", "tempfile"):
@@ -45,6 +47,11 @@ class Kernel:
     def LockFileEx(self, handle, flags, _reserved, _low, _high, place):
         command = fcntl.F_OFD_SETLK if flags & 1 else fcntl.F_OFD_SETLKW
         return _lock(handle, command, fcntl.F_WRLCK if flags & 2 else fcntl.F_RDLCK, place)
+
+    def PeekNamedPipe(self, handle, _buffer, _size, _read, waiting, _left):
+        is_ready = select.select([handle.value], [], [], 0)[0]
+        (waiting[0],) = struct.unpack("i", fcntl.ioctl(handle.value, termios.FIONREAD, bytes(4)))
+        return waiting[0] > 0 or not is_ready
 
     def UnlockFileEx(self, handle, _reserved, _low, _high, place):
         return _lock(handle, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, place)

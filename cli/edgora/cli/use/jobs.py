@@ -98,7 +98,7 @@ class SubmitOptions(LimitOptions):
         bool,
         typer.Option(
             "--accept-differences",
-            help="Take a script's result even if the script has missed a file or a variable that you have.",
+            help="Take a script's result even if the script has missed a file, a variable or an input that you have.",
             rich_help_panel=_PROGRAM,
         ),
     ] = False

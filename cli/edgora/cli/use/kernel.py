@@ -15,6 +15,7 @@ from edgora.cli.use.jobs import Env, Files, OutDir, SubmitOptions
 from edgora.cli.use.limits import Memory
 from edgora.cli.use.programs import STDOUT, build_program, check_out_dir, write_stdout
 from edgora.cli.use.submit import check_writable, print_log
+from edgora.cli.use.unsent_input import refuse_unsent_input
 from edgora.client import Program
 from edgora.client.tools import LocalFile, edgora_home, format_bytes, save_files
 from edgora.foundation.systems import shell_line
@@ -79,7 +80,11 @@ def kernel_check(
     check_writable(None if out == STDOUT else out, None)
     check_out_dir(out_dir)
     program = build_program(replace(job, accept_differences=True))
+    if data is None:
+        refuse_unsent_input(program, "add --input -")
     result = _run(program, CLASSIC if classic else program.runtime, Millis(1000 * seconds))
+    if data is None:
+        refuse_unsent_input(program, "add --input -", has_run=True)
     is_packed = result.output and not classic
     output = ProgramOutput.unpack(result.output) if is_packed else ProgramOutput(result.output)
     _save(output, out, out_dir, is_ok=not result.code)

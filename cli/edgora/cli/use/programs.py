@@ -44,7 +44,7 @@ def build_program(job: SubmitOptions, *, lock: bool = False) -> Program:
     try:
         program = make(
             read_module(job.module) if job.module.suffix == ".wat" or job.module == STDOUT else job.module,
-            stdin,
+            *(() if job.file is None else (stdin,)),  # a script is watched for reading only if it is given none
             args=[*options.get("args", "").split(), *job.words],
             env=parse_pairs([_with_value(variable) for variable in job.env or ()], "env", field="env"),
             files=list(map(_named_path, job.files or ())),

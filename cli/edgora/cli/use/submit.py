@@ -48,6 +48,7 @@ from edgora.cli.use.programs import (
 )
 from edgora.cli.use.timeline import end_progress
 from edgora.cli.use.ue_client import open_client
+from edgora.cli.use.unsent_input import refuse_unsent_input
 from edgora.client import Client, Delivery, KernelResult, Program, Quote, Result, Ticket
 from edgora.client.tools import (
     SANDBOX,
@@ -320,6 +321,13 @@ def submit(
     lock, waits = pay == "lock", timeout_options(timeout)
     work = build_program(job, lock=lock) if job.kernel is None else _read_kernel_job(job, lock=lock)
 
+    def check_input(*, has_run: bool = True) -> None:
+        # A script's record tells what it has read. And a command that asks has its answer on standard input.
+        if isinstance(work, Program) and not (job.file or work.is_script or must_confirm):
+            refuse_unsent_input(work, "give - as FILE, with --yes", has_run=has_run)
+
+    check_input(has_run=False)
+
     def confirm(table: Table, maximum: int) -> None:
         end_progress()
         if must_confirm or (verbose and not as_json):
@@ -333,7 +341,7 @@ def submit(
     with open_client(node, key, genesis_id, lock_rpc=lock_rpc, verbose=verbose, accept_code=accept_code) as client:
         warn_if_ledger_ends(client)
         if isinstance(work, Program):
-            document, tasks = _run_program(client, work, outputs, confirm, waits)
+            document, tasks = _run_program(client, work, outputs, confirm, check_input, waits)
         else:
             document, tasks = _run_kernel(client, job, *work, outputs, confirm, waits)
         if wait_settled:
@@ -345,19 +353,29 @@ def submit(
 
 
 def _run_program(
-    client: Client, program: Program, outputs: Outputs, confirm: Callable[[Table, int], None], waits: Mapping[str, int]
+    client: Client,
+    program: Program,
+    outputs: Outputs,
+    confirm: Callable[[Table, int], None],
+    check_input: Callable[[], None],
+    waits: Mapping[str, int],
 ) -> tuple[dict[str, Any], Sequence[bytes]]:
     """Return the summary, and the tasks of all attempts."""
     plan = client.plan(program)
     confirm(plan_table(program, plan), plan.maximum)
     document: dict[str, Any] = {}
+
+    def write(result: Result) -> None:
+        check_input()
+        document.update(outputs.write_program(client, result))
+
     result = client.run(
         program,
         plan,
         patience_ms=waits.get("patience_ms"),
         detach=not outputs.passes_on,
         remark=outputs.remark(),
-        on_result=lambda result: document.update(outputs.write_program(client, result)),
+        on_result=write,
     )
     return document | {"maximum_wei": str(plan.maximum)}, result.tasks
 

@@ -13,7 +13,7 @@ from edgora.client.functions.imports import Import, NeedsNative, Uses, check_imp
 from edgora.client.functions.locales import locale_differences
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.environments import NATIVE
-from edgora.client.programs.program import Program, read_file
+from edgora.client.programs.program import NO_INPUT, Program, read_file
 from edgora.foundation.quiet_parsing import parse_quietly
 from edgora.wire.errors import Refused
 from edgora.wire.tasks.runtimes import PYTHON
@@ -22,10 +22,15 @@ _MAX_SOURCE_BYTES = 2**24
 
 
 def script_program(
-    script: Path, stdin: Path | bytes, packages: Iterable[str], env: Mapping[str, str], **options: Any
+    script: Path,
+    stdin: Path | bytes = NO_INPUT,
+    packages: Iterable[str] = (),
+    env: Mapping[str, str] | None = None,
+    **options: Any,
 ) -> Program:
     """Raises Refused if the script imports what cannot run. `options` are those of a `Program`."""
     named, cause = [packages] if isinstance(packages, str) else list(packages), ""
+    env = env or {}
     find = partial(_own_modules, script, accepts_differences=bool(options.get("accept_differences")))
     try:
         modules = find(sent := Packages(named))

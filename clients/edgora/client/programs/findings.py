@@ -23,7 +23,7 @@ import msgspec
 from edgora.client.files.caches import is_cache
 from edgora.client.programs.caller_settings import utc_offset
 from edgora.foundation.decoding import prepared
-from edgora.foundation.systems import portable_path, shell_line
+from edgora.foundation.systems import is_null_device, portable_path, shell_line
 from edgora.wire.errors import Refused
 
 LOOKUPS = ("argv", "folder", "listed", "missed", "pattern", "plot", "removed", "spelling", "variable", "zone")
@@ -35,6 +35,7 @@ _MOST_FINDINGS = {"missed": 100_000, "listed": 100_000, "pattern": 1_000, "varia
 """A lookup takes time, and one with `**` may walk through the whole working folder."""
 _ABSOLUTE_PATH = re.compile(r"(?<![\w.:/<])/")
 _ZONE_FIX = 'name the zone, as by tz=ZoneInfo(...), or use the runtime "native"'
+_INPUT_FIX = "send it with `edgora submit - --module SCRIPT --yes` (stdin=), or give none with < " + os.devnull
 _REMOVAL_FIX = "write a copy instead, or make it a function with outputs="
 
 
@@ -113,6 +114,9 @@ class Lookups:
                 return Difference(f"reads the environment variable {printable(name)}, which is not sent", as_argument)
             case "argv" if name or sys.argv[1:]:
                 return Difference("reads sys.argv, which is not sent", as_argument)
+            case "stdin" if not _has_no_input():
+                fix = _INPUT_FIX if self.is_script else "read it yourself, and pass the text as an argument"
+                return Difference("reads standard input, which is not sent", fix)
             case "removed" if self._is_sent(name) and not _is_among(self._place(name), self.outputs):
                 fix = "name it or its folder in outputs=" if stdout is None else _REMOVAL_FIX
                 return Difference(f"removes or renames {printable(name)}, which stays as it is here", fix)
@@ -244,6 +248,16 @@ def _entries(folder: str) -> list[str]:
         return [os.path.normpath(Path(folder, name)) for name in sorted(os.listdir(folder)) if name != "__pycache__"]  # noqa: PTH208 - only the names
     except OSError:
         return []
+
+
+def _has_no_input() -> bool:
+    """A pipe that is empty does not count: more may come, or wait in the buffers of `sys.stdin`."""
+    if sys.stdin is None or getattr(sys.stdin, "closed", False):
+        return True
+    try:
+        return is_null_device(sys.stdin.fileno())
+    except OSError, AttributeError:  # it is an object of the caller's, such as a StringIO
+        return False
 
 
 def _has_screen() -> bool:

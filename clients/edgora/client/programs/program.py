@@ -38,6 +38,7 @@ from edgora.wire.tasks.runtimes import CLASSIC, PAGE, PYTHON, PYTHON_PAGES, RUNT
 
 __all__ = [
     "MAX_MODULE_FILE",
+    "NO_INPUT",
     "Files",
     "Program",
     "checked_acceptance",
@@ -65,6 +66,15 @@ _INTERPRETER = ModuleInfo(module_digest(b""), Form.WASI, 0, PYTHON_PAGES, has_st
 """The servers have it, so an offer names the empty module."""
 
 
+class _NoInput(bytes):
+    """The default of `stdin`. An empty input that was given is meant to be empty, and this one may not be."""
+
+    __slots__ = ()
+
+
+NO_INPUT = _NoInput()
+
+
 class Program(Trusting):
     """Your own WebAssembly program or Python script, with what it is given. Pass it to `run`.
 
@@ -72,7 +82,7 @@ class Program(Trusting):
 
     module: The path of a `.wasm` file, or its content. For the runtime `python`: the path of a script, of a zip file or of
         a folder with `__main__.py`; or source text, as bytes. Either is sealed like the input.
-    stdin: The standard input: bytes, or the path of a file of any size.
+    stdin: The standard input: bytes, or the path of a file of any size. Your own process's is never sent.
     args: The arguments, without the program's name.
     env: The environment. The program sees no other variables.
     files: Files and folders that the program may read: paths, or a mapping from the name that it opens to the path.
@@ -96,7 +106,7 @@ class Program(Trusting):
     servers: With "any" and `verify=False`, any seller may read input and result. By default only trusted servers can.
     seed: Makes runs repeat exactly: random bytes follow from it and from the input, and the clock starts in the year 2000.
     By default each run gets fresh random bytes and your date.
-    accept_differences: Return a script's result even if the script has missed a file or a variable that you have.
+    accept_differences: Return a script's result even if the script has missed a file, a variable or an input that you have.
     """
 
     is_function = False
@@ -105,7 +115,7 @@ class Program(Trusting):
     def __init__(
         self,
         module: AnyPath | bytes,
-        stdin: os.PathLike[str] | bytes = b"",
+        stdin: os.PathLike[str] | bytes = NO_INPUT,
         *,
         args: Sequence[str | os.PathLike[str] | int | float] = (),
         env: Mapping[str, str] | None = None,
@@ -186,7 +196,7 @@ class Program(Trusting):
         """What the first attempt gets besides its usual fuel."""
         self._checked: object = None
         self.stdin = _open_stdin(stdin)
-        self._stdin_path = _regular_file(stdin)
+        self._stdin_path, self._has_input = _regular_file(stdin), stdin is not NO_INPUT
         mentioned = "\0".join((*self.args, *self.env))
         databases: Databases = "all" if self.runtime == PYTHON else "open"
         self._named = _open_files(private, mentioned, databases, public=False)
@@ -306,7 +316,7 @@ class Program(Trusting):
         other.args += tuple(map(str, args))
         if stdin is not None:
             other.stdin = _open_stdin(stdin, MAX_INPUT // 2 if inline else _MAX_INLINE_STDIN)
-            other._stdin_path = _regular_file(stdin)  # noqa: SLF001 - of the same class
+            other._stdin_path, other._has_input = _regular_file(stdin), True  # noqa: SLF001 - of the same class
             other._check_files()  # noqa: SLF001 - of the same class
         return other
 
@@ -329,7 +339,8 @@ class Program(Trusting):
             settings = (
                 IMPERSONAL if self.is_for_another else zone_settings(caller_settings(), is_native=bool(self.wanted))
             )
-            argv = (self.name, *command_line(self.env, settings, is_watched=not self.accept_differences), *argv[1:])
+            start = command_line(self.env, settings, is_watched=not self.accept_differences, has_input=self._has_input)
+            argv = (self.name, *start, *argv[1:])
             files += (InputFile(RUNNER_PATH, Extent(len(given.keys), 0, runner().size)),)
         given = ProgramInput(argv, env, given.stdin, files, given.keys + (b"",) * self.is_script)
         if (parts := (argv, self.env, files)) != self._checked:  # a package has thousands of files

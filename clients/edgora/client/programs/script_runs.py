@@ -33,10 +33,13 @@ def runner() -> LocalFile:
     return LocalFile.of_bytes(marshal.dumps(parts, _MARSHAL_VERSION), public=True)
 
 
-def command_line(env: Sequence[str], settings: Mapping[str, Any], *, is_watched: bool) -> tuple[str, ...]:
+def command_line(
+    env: Sequence[str], settings: Mapping[str, Any], *, is_watched: bool, has_input: bool
+) -> tuple[str, ...]:
     """Return what stands between the name of a script's program and the words that `python` would be given."""
     if is_watched:
-        settings = {**settings, "kinds": LOOKUPS, "variables": [each.partition("=")[0] for each in env]}
+        kinds = LOOKUPS if has_input else (*LOOKUPS, "stdin")
+        settings = {**settings, "kinds": kinds, "variables": [each.partition("=")[0] for each in env]}
     return "-c", bare_source("script_boot").decode(), json.dumps(settings, separators=(",", ":"))
 
 

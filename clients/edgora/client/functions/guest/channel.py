@@ -152,7 +152,7 @@ def _variables() -> list[Variable]:
 def serve() -> None:
     call, variables = Given(), _variables()
     # The real streams carry the calls and their answers.
-    vars(sys).update(stdin=io.StringIO(), __stdout__=sys.stdout)
+    vars(sys).update(stdin=sys.stdin if watchers else io.StringIO(), __stdout__=sys.stdout)
     while True:
         given = b"".join(iter(lambda: os.read(0, 2**18), b""))
         set_clock(int.from_bytes(given[1:7]))

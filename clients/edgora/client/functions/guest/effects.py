@@ -26,6 +26,7 @@ from edgora.client.functions.guest.calls import (
     part,
     parts,
     set_clock,
+    watchers,
 )
 
 _Finding = tuple[str, str, int]
@@ -177,7 +178,7 @@ def _inexact_parts() -> int:
 def serve() -> None:
     """Calls and answers have the form of the plain ones in `channel`."""
     caller = Caller()
-    vars(sys).update(stdin=io.StringIO(), __stdout__=sys.stdout)
+    vars(sys).update(stdin=sys.stdin if watchers else io.StringIO(), __stdout__=sys.stdout)
     while True:
         given = b"".join(iter(lambda: os.read(0, 2**18), b""))
         set_clock(int.from_bytes(given[1:7]))

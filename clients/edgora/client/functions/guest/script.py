@@ -65,5 +65,7 @@ def _watch(watch: Any, root: str, settings: dict[str, Any]) -> Any:
 
     vars(os)["_exit"] = leave
     atexit.register(write_record)
+    if "stdin" in settings["kinds"]:
+        watcher.tap_input()
     watcher.listen()
     return watcher.record

@@ -6,6 +6,7 @@ it, so a path is named as the task sees it, wherever the server keeps the task's
 
 # ruff: noqa: PTH103, PTH104, PTH109, PTH112, PTH114, PTH115, PTH118, PTH120, PTH208 - pathlib takes long to import
 
+import io
 import json
 import os
 import re
@@ -42,6 +43,7 @@ _PASSING_ON = frozenset(("os", "posixpath", "pathlib", "collections", "_collecti
 _ARGUMENT_PARSERS = frozenset(("argparse", "optparse", "fileinput", "click", "docopt", "fire"))
 _OF_THE_SERVER = frozenset(("_run_main", "_Replaceable"))
 """Names by which the modules of the runtimes are known."""
+_INPUT = (0, "/dev/stdin", "/dev/fd/0", "/proc/self/fd/0")
 _QUIET_IN_OPENCV = ("imread", "imreadmulti", "imwrite", "imwritemulti")
 """They raise nothing if they fail, and leave no trace."""
 
@@ -119,7 +121,7 @@ class Watcher:
         self._absolute: set[str] | None = None
         """Once the run has asked for its working folder: the absolute paths that it has used."""
         self._left_in_tmp: list[str] = []
-        self._tapped_opencv = False
+        self._tapped_opencv = self._lacks_input = False
         self._root, self._getcwd, self._start = root, os.getcwd, os.getcwd()
         self._of_the_system: tuple[str, ...] = "/proc/", "/sys/", "/dev/", "/site-packages/"
         if os.path.islink(_NATIVE_PACKAGES):
@@ -137,6 +139,7 @@ class Watcher:
         self._tap_variables(set(variables or ()))
         if variables is None:
             self._tap_arguments()
+            self.tap_input()
 
     def record(self, kind: str, name: str = "", number: int = 1) -> None:
         if self.is_listening:
@@ -241,6 +244,27 @@ class Watcher:
         tapped = type(plain.__name__, (plain,), {"__getitem__": read, "__setitem__": write, "__iter__": names})
         os.environ.__class__ = os.environb.__class__ = tapped
 
+    def tap_input(self) -> None:
+        """Record each read of the standard input, for a run that was given none."""
+        watcher, self._lacks_input = self, True
+
+        class Empty(io.RawIOBase):
+            name = "<stdin>"
+
+            def readable(self) -> bool:
+                return True
+
+            def fileno(self) -> int:
+                return 0
+
+            def readinto(self, _buffer: Any) -> int:
+                watcher.record("stdin")
+                return 0
+
+        empty = io.TextIOWrapper(io.BufferedReader(Empty()), "utf-8")
+        vars(sys).update(stdin=empty, __stdin__=empty)
+        self._tap(os, "read", "read")
+
     def _tap_arguments(self) -> None:
         def tapped(name: str) -> Any:
             def method(words: list[str], *given: Any) -> Any:
@@ -280,6 +304,9 @@ class Watcher:
 
     def _note(self, use: str, given: Any) -> str | None:
         """Return the full path, unless it is none of the task's."""
+        if self._lacks_input and isinstance(given, int | str | os.PathLike) and (given and str(given)) in _INPUT:
+            self.record("stdin")
+            return None
         if (
             not isinstance(given, str | bytes | os.PathLike)
             or not (path := os.fsdecode(given))
