@@ -246,3 +246,9 @@ async def test_a_call_of_a_channel_that_meets_its_limit_gets_more_on_another_ser
         first = near.server
         assert await near(700 * 2**20) == 700 * 2**20
         assert near.server != first
+
+
+@pytest.mark.slow
+def test_a_native_function_that_reads_standard_input_is_refused(edge):
+    with pytest.raises(Refused, match="reads standard input"):
+        edge.limited(runtime="native").call(lambda: __import__("sys").stdin.read())  # noqa: PLW0108 - on the server
