@@ -2,6 +2,7 @@
 
 import atexit
 import gc
+import sys
 
 _NEW_OBJECTS = 20_000
 
@@ -9,4 +10,10 @@ _NEW_OBJECTS = 20_000
 def collect_seldom() -> None:
     """Collect garbage less often from now on, and not at exit. Call this before the large imports."""
     gc.set_threshold(_NEW_OBJECTS)
-    atexit.register(gc.freeze)
+    atexit.register(_skip_last_collection)
+
+
+def _skip_last_collection() -> None:
+    # torch's build for CUDA loads triton, which would list all its objects as leaks, after our own last words.
+    if "triton" not in sys.modules:
+        gc.freeze()
