@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from e2e import last_release
-from e2e.node_by_node import NODES, THIS, Consortium, Installation, founded
+from e2e.node_by_node import NODES, THIS, Consortium, Installation, founded, with_earlier_wasmtime
 from e2e.test_worst_day import WORK, edgora
 from edgora.adapters.chain.anvil_chain import find_anvil
 from edgora.adapters.chain.rpc_chain import RpcChain
@@ -109,6 +109,7 @@ async def check_money(consortium: Consortium) -> list:
 async def test_unfinished_tasks_and_an_open_channel_outlive_the_passage(earlier, version, tmp_path):
     has_channel, wallet = version >= 4, Wallet.generate()
     wallet.save(tmp_path / "ue.key")
+    upgraded = with_earlier_wasmtime(tmp_path / "wasmtime")  # only the same engine can repeat a channel's last calls
     async with under_rules(version, earlier, tmp_path / "run") as consortium:
         program = last_release.python_of(earlier, USER)
         arguments = str(tmp_path), str(has_channel), *consortium.urls
@@ -120,7 +121,7 @@ async def test_unfinished_tasks_and_an_open_channel_outlive_the_passage(earlier,
             tasks = web.get(f"{consortium.urls[0]}/v1/tasks").json()["items"]
             await consortium.kill(*NODES)
             assert "ASSIGNED" in {task["state"] for task in tasks}
-            await consortium.start(dict.fromkeys(NODES, THIS))
+            await consortium.start(dict.fromkeys(NODES, upgraded))
             await until_passed(consortium)
             await user.communicate(b"\n")
             assert user.returncode == 0
