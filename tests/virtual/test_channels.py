@@ -98,7 +98,7 @@ class Point:
         return self.x * other.x
 
 
-ECHO = Program(b"import sys; data = sys.stdin.read(); print(data[:9]); sys.exit(data == 'fail')", runtime="python")
+ECHO = Program(b"import sys; data = sys.stdin.read(); print(data[:9]); sys.exit(data == 'fail')", b"", runtime="python")
 
 
 @pytest.mark.slow
@@ -143,7 +143,7 @@ async def test_a_function_behaves_as_at_home(platform, edge, capsys):
         assert capsys.readouterr().out == "doing square\n" * 300
         with pytest.raises(ZeroDivisionError):
             await near("fail", 1)
-        with pytest.raises(EOFError):
+        with pytest.raises(Refused, match="reads standard input"):
             await near("ask", "")
         assert await near("random", 0) != await near("random", 0)
         await asyncio.sleep(3)
