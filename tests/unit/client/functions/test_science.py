@@ -20,7 +20,10 @@ from sklearn.neighbors import KNeighborsClassifier
 
 from edgora import Refused
 from edgora.client.functions.calls import Function, single_call
+from edgora.client.functions.forms import Allowance
 from edgora.client.functions.guest.science import CLASSES
+from edgora.client.functions.opaque import Opaque
+from edgora.client.functions.science.estimators import check_estimator
 from edgora.client.functions.values import Sent, decode
 from edgora.wire.tasks.inputs import ProgramOutput
 from support.plugins.sizes import sized
@@ -231,6 +234,16 @@ def test_an_estimator_that_would_reach_outside_its_arrays_is_refused(call, estim
 def test_an_answer_names_only_what_is_listed_and_is_no_larger_than_it_looks(fields):
     with pytest.raises(Refused):
         decode(json.dumps({"science": fields}).encode(), b"\xff" * 8, Sent({}, {}, (), (), (), is_native=True))
+
+
+@pytest.mark.parametrize("kind", [tree.DecisionTreeClassifier, ensemble.RandomForestClassifier])
+def test_trees_with_categories_stay_on_the_servers_and_a_liar_cannot_send_them(call, kind):
+    data, labels = np.column_stack([Y, Y]), Y == 1
+    fitted = call(kind(categorical_features=[0]).fit, data, labels)
+    assert isinstance(fitted, Opaque)
+    assert list(call(lambda model: model.predict(data), fitted)) == list(labels)
+    with pytest.raises(ValueError, match="an estimator with categories"):
+        check_estimator(kind(categorical_features=[0]).fit(data, labels), (), Allowance(10**6))
 
 
 def test_settings_go_along_and_errors_keep_their_class(call):

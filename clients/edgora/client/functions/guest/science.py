@@ -188,7 +188,7 @@ def can_be_checked(value: Any) -> bool:
     get = getattr(value, "__dict__", {}).get
     distances = (get("effective_metric_params_") or {}).values()
     return not (
-        (get("_predictors") and get("_preprocessor") is not None)
+        get("_preprocessor") is not None
         or (get("_dual_coef_") is not None and (callable(get("kernel")) or get("kernel") == "precomputed"))
         or (get("n_trees_per_iteration_") and get("init") not in (None, "zero"))
         or (get("memory") is not None or get("input", "content") != "content")
@@ -400,8 +400,8 @@ def _of_pillow(value: Any) -> list[Any] | None:
 def _of_sklearn(value: Any) -> list[Any] | None:
     name = type(value).__name__
     if name == "Tree":
-        state = value.__getstate__()
-        return ["tree", value.n_features, value.n_classes, state["max_depth"], state["nodes"], state["values"]]
+        _, (width, classes, _, *categories), state = value.__reduce__()  # categories since scikit-learn 1.10
+        return ["tree", width, classes, state["max_depth"], state["nodes"], state["values"], *categories]
     if name in {"KDTree", "BallTree"}:
         points, _, _, _, leaf_size, *_, metric, weights = value.__getstate__()
         distance = type(metric).__name__.removesuffix("Distance64").lower()

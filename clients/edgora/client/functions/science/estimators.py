@@ -74,13 +74,18 @@ def _checked_depth(inner: Any, left: Any, right: Any, features: Any, width: int)
     return depth
 
 
-def checked_tree(width: int, classes: Any, depth: int, nodes: Any, values: Any) -> Any:
+def checked_tree(
+    allowance: Allowance, width: int, classes: Any, depth: int, nodes: Any, values: Any, *categories: Any
+) -> Any:
+    """Since scikit-learn 1.10, a tree also copies an array with each feature's number of categories."""
     require(nodes.dtype == private("sklearn.tree._tree", "NODE_DTYPE") and classes.dtype == "intp", "no nodes")
     _array(values, "f", len(nodes), len(classes), classes.max())
     left, right = nodes["left_child"], nodes["right_child"]
     require(classes.min() > 0 and (right[left == -1] == -1).all(), "a leaf with a child")
     require(_checked_depth(left != -1, left, right, nodes["feature"], width) <= depth <= len(nodes), "a wrong depth")
-    tree = private("sklearn.tree._tree", "Tree")(width, classes, len(classes))
+    for counts in categories:
+        allowance.allocate(8 * len(_array(counts, "i", width)))  # many trees may share one array
+    tree = private("sklearn.tree._tree", "Tree")(width, classes, len(classes), *categories)
     tree.__setstate__({"max_depth": depth, "node_count": len(nodes), "nodes": nodes, "values": values})
     return tree
 
@@ -129,7 +134,7 @@ def _boosting(fields: _Fields, allowance: Allowance, *, classifies: bool) -> Non
 
 
 def _histogram_boosting(fields: _Fields, allowance: Allowance) -> None:
-    require(fields["_preprocessor"] is None and "_in_fit" not in fields, "histogram boosting with categories")
+    require("_in_fit" not in fields, "histogram boosting that is still being fitted")
     known = private("sklearn.ensemble._hist_gradient_boosting.common", "PREDICTOR_RECORD_DTYPE")
     allowance.spend(len(of(list, fields["_predictors"])))
     for tree in (each for stage in fields["_predictors"] for each in of(list, stage)):
@@ -237,6 +242,7 @@ def check_estimator(value: object, texts: Collection[str], allowance: Allowance)
     fields = fields_of(value)
     hidden = (getattr(base, name, None) for name in fields for base in bases[:1])
     require(not any(map(callable, hidden)), "a field that hides a method")
+    require(fields.get("_preprocessor") is None, "an estimator with categories")  # it could hand trees fewer features
     reads_files = of(str, fields.get("input", "content")) != "content"
     require(fields.get("memory") is None and not reads_files, "an estimator that opens files")
     if issubclass(type(path := fields.get("importance_getter")), str):

@@ -506,7 +506,12 @@ _BUILDERS: Mapping[str, _Builder] = {
     "distribution": _Builder(_distribution, (_TEXT, exactly(tuple), _DICT), allocates=True),
     "inverse hessian": _Builder(_inverse_hessian, (array_of("f", 2), array_of("f", 2)), allocates=True),
     "instance": _Builder(_instance, (_TEXT, _TEXT, exactly(NoneType, tuple, dict), _DICT)),
-    "tree": _Builder(checked_tree, (_is_size, array_of("i", 1), _is_size, array_of("V", 1), array_of("f", 3))),
+    "tree": _Builder(
+        checked_tree,
+        (_is_size, array_of("i", 1), _is_size, array_of("V", 1), array_of("f", 3)),
+        array_of("i", 1),
+        allocates=True,
+    ),
     "neighbours": _Builder(
         _neighbours,
         (
