@@ -158,7 +158,7 @@ def test_input_that_comes_during_the_run_is_not_dropped(pipe):
 @pytest.mark.slow
 def test_a_module_that_reads_none_does_not_wait_for_a_silent_pipe(pipe):
     unsure = edgora("submit --module reader_of_files.wasm --yes")
-    assert (unsure.exit_code, "an open pipe, and was not sent" in unsure.stderr) == (0, True)
+    assert (unsure.exit_code, unsure.stderr.count("an open pipe, and was not sent")) == (0, 1)
     pipe.write(b"for the next command")
     sure = edgora("submit --module deaf.wasm --yes")
     assert (sure.exit_code, "standard input" in sure.stderr) == (0, False)
