@@ -1,13 +1,16 @@
 """Honest native code passes the check, and no liar does. Each server has a service of its own, so addresses differ."""
 
 import asyncio
+import collections
 import datetime as dt
 import doctest
 import gzip
+import io
 import logging
 import os
 import pkgutil
 import queue
+import re
 import shutil
 import signal
 import sqlite3
@@ -20,11 +23,16 @@ from contextlib import ExitStack, aclosing, closing, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
+import joblib
 import numpy as np
+import pandas as pd
 import pytest
-from sklearn import datasets, ensemble, model_selection, svm
+from msgspec import structs
+from PIL import Image
+from scipy import optimize
+from sklearn import base, datasets, ensemble, model_selection, svm
 
-from edgora import ProgramFailed, Refused, Untrusted
+from edgora import Opaque, ProgramFailed, Refused, Untrusted
 from edgora.client.tools import script_program
 from edgora.wire.errors import NoLiveRuntime
 from edgora.wire.market import events
@@ -86,19 +94,56 @@ def chatter(number):
     return number * number
 
 
-def test_prints_and_logs_of_calls_and_maps_arrive_in_order_and_are_not_compared(platform, edge, capsys, caplog):
+def test_prints_that_differ_arrive_in_order_on_standard_error_as_one_servers(platform, edge, capsys, caplog):
     assert [edge.call(chatter, 0), *edge.map(chatter, range(1, 60))] == [n * n for n in range(60)]
     out, err = capsys.readouterr()
-    assert [line.split()[:2] for line in out.splitlines()] == [[str(n), "<object"] for n in range(60)]
+    marked = re.findall(r"only server \d vouches for this stdout:\n(\d+) <object", err)
+    assert (out, marked) == ("", list(map(str, range(60))))
     assert [line.split()[1] for line in err.splitlines() if line.startswith("aside")] == list(map(str, range(60)))
     assert [record.args[0] for record in caplog.records if record.name == "chatter"] == list(range(60))
     assert len(told(platform, events.TaskOpened)) < 20, "calls share tasks"
     assert {drawn.number for drawn in told(platform, events.AuditDrawn)} == {0}, "checkers alone confirm them"
 
 
+def test_each_stream_is_compared_by_itself(edge, capsys):
+    def report(number):
+        print("to pay:", number)
+        print("took", time.perf_counter_ns(), file=sys.stderr)
+
+    list(edge.map(report, range(5)))
+    out, err = capsys.readouterr()
+    assert out == "".join(f"to pay: {number}\n" for number in range(5))
+    assert len(re.findall(r"only server \d vouches for this stderr:\ntook", err)) == 5
+
+
+@pytest.mark.parametrize("false", [b"4343", None], ids=["changed", "left out"])
+def test_no_liar_changes_what_a_function_prints(platform, edge, capsys, false):
+    for server, runner in enumerate(platform.runners):
+
+        async def run(job, honest=runner.run):
+            result = await honest(job)
+            text = b"" if false is None else result.log.stderr.replace(b"4242", false)
+            return replace(result, log=structs.replace(result.log, stderr=text))
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(runner, "run", run)
+            platform.told.clear()
+            edge.call(print, 4242)
+        out, err = capsys.readouterr()
+        took_part = {told(platform, events.ResultFiled)[0].executor, told(platform, events.AuditFiled)[0].auditor}
+        assert (out, "edgora: " in err) == (("", True) if server in took_part else ("4242\n", False))
+
+
+def test_under_version_11_no_digest_is_filed_and_prints_are_one_servers(services, capsys):
+    with served_by(services[:2], version=11) as (_, edge):
+        edge.call(print, 4242)
+    out, err = capsys.readouterr()
+    assert (out, err.split(" vouches for ")[1]) == ("", "this stdout:\n4242\n")
+
+
 def test_what_bypasses_print_arrives_and_a_flood_keeps_its_end(edge, capsys):
     def say(count):
-        os.write(1, f"{id(object())} below\n".encode())
+        os.write(1, b"below\n")
         os.write(2, b"beside\n")
         for number in range(count):
             print(f"{number:99}")
@@ -122,7 +167,7 @@ def test_the_users_clock_is_real_and_starts_at_the_callers_date(edge, capsys):
 
     before = time.time()
     edge.call(wait)
-    began, took, timed = map(float, capsys.readouterr().out.split())
+    began, took, timed = map(float, capsys.readouterr().err.split()[-3:])
     assert before - 0.001 <= began <= time.time()
     assert 0.3 <= took <= time.time() - before
     assert timed >= 0.1
@@ -205,6 +250,57 @@ def test_threads_and_several_cores_repeat(edge):
     assert (len(grid.cv_results_["mean_fit_time"]), cores) == (4, 2)
 
 
+class Sleeper(base.BaseEstimator):
+    def __init__(self, seconds=0.0):
+        self.seconds = seconds
+
+    def fit(self, *_):
+        time.sleep(self.seconds)
+        return self
+
+    def score(self, *_):
+        return 1.0
+
+
+def search():
+    return model_selection.GridSearchCV(Sleeper(), {"seconds": [0.05, 0.0]}, cv=2).fit(np.ones((4, 1)))
+
+
+def test_libraries_measure_real_durations_and_their_results_pass_the_check(edge):
+    def measure():
+        grid = search()
+        scores = model_selection.cross_validate(Sleeper(0.05), np.ones((4, 1)), cv=2)
+        least = optimize.minimize(lambda x: time.sleep(0.01) or x @ x, [1.0], method="trust-constr")
+        return {(1, 2): [grid, pd.DataFrame(grid.cv_results_).iloc[::-1], scores]}, least.success, least
+
+    found, _, least = edge.call(measure)
+    grid, table, scores = found[1, 2]
+    with joblib.parallel_config(backend="edgora", client=edge):
+        spread = search()
+    for took in (grid.cv_results_["mean_fit_time"][0], table.mean_fit_time[0], spread.cv_results_["mean_fit_time"][0]):
+        assert 0.05 <= took < 60
+    assert min(grid.refit_time_, *scores["fit_time"], 5 * least.execution_time) >= 0.05
+
+
+def test_data_with_the_name_of_a_duration_comes_back_exactly(edge):
+    for count in (3, 100_000):  # the second does not fit the log
+        table = pd.DataFrame({"fit_time": np.linspace(0, 1, count), "score_time": "long"})
+        pd.testing.assert_frame_equal(edge.call(lambda given: [given, {"fit_time": 7}], table)[0], table)
+
+
+def test_an_archive_and_a_page_have_the_date_at_which_the_task_began(edge):
+    def dated():
+        began, page = time.gmtime(), io.BytesIO()
+        time.sleep(1.1)
+        Image.new("RGB", (1, 1)).save(page, "pdf")
+        return gzip.compress(b"", mtime=None)[4:8], page.getvalue(), began != time.gmtime()
+
+    packed, page, has_passed = edge.call(dated)
+    assert has_passed
+    assert time.strftime("%Y%m%d%H%M%S", time.gmtime(int.from_bytes(packed, "little"))).encode() in page
+    assert int.from_bytes(packed, "little") <= time.time() - 1.1
+
+
 def test_a_scripts_result_is_its_standard_output_alone(platform, edge, tmp_path):
     (script := tmp_path / "say.py").write_text(
         "import numpy, sys, time\nprint(sys.argv[1], object(), file=sys.stderr)\n"
@@ -215,13 +311,57 @@ def test_a_scripts_result_is_its_standard_output_alone(platform, edge, tmp_path)
     assert {int(each.stdout) for each in results} <= {dt.datetime.now(dt.UTC).year - back for back in (0, 1)}
     assert [int(each.stderr.split()[0]) for each in results] == list(range(12))
     assert len(told(platform, events.TaskOpened)) < 12
+    result = edge.run(program.given(args=["address"]))
     with pytest.raises(ProgramFailed, match=r"different results.*address.*verify=False"):
-        edge.run(program.given(args=["address"])).check()
+        result.check()
+    assert (result.stdout, result.unconfirmed.stdout[:7]) == (b"", b"<object")
+    failures = edge.map(program, ["address"] * 6, return_exceptions=True)
+    assert [each.result.unconfirmed.stdout[:7] for each in failures] == [b"<object"] * 6
 
 
-def test_a_result_that_depends_on_the_time_raises_and_names_the_way_out(edge):
-    with pytest.raises(ProgramFailed, match=r"different results.*the time.*verify=False"):
-        edge.call(lambda: time.time_ns())  # noqa: PLW0108 - the user's own code reads the clock
+def test_a_result_that_depends_on_the_time_raises_with_the_executors_value_and_names_the_way_out(edge):
+    with pytest.raises(ProgramFailed, match=r"(?s)different results.*the time.*verify=False.*unconfirmed") as failure:
+        edge.call(lambda: (7, time.perf_counter_ns()))
+    assert failure.value.value[0] == 7
+
+
+def test_one_servers_pickle_is_not_loaded(edge):
+    with pytest.raises(ProgramFailed) as failure:
+        edge.call(lambda: collections.UserList([time.perf_counter_ns()]))
+    assert isinstance(failure.value.value, Opaque)
+
+
+def test_a_map_pays_once_for_each_item_whose_servers_differ(platform, edge):
+    tasks_of = collections.defaultdict(set)
+    with pytest.MonkeyPatch.context() as patch:
+        for runner in platform.runners:
+
+            async def run(job, honest=runner.run):
+                result = await honest(job)
+                for item in re.findall(rb"item (\d+)", result.output):
+                    tasks_of[item].add(job.plaintext)
+                return result
+
+            patch.setattr(runner, "run", run)
+        failures = list(edge.map(lambda n: (f"item {n}", time.perf_counter_ns()), range(40), return_exceptions=True))
+    assert [each.value[0] for each in failures] == [f"item {n}" for n in range(40)]
+    assert len(told(platform, events.TaskOpened)) < 40
+    assert list(map(len, tasks_of.values())) == [1] * 40
+
+
+def test_a_paid_result_that_was_outvoted_stays_withheld(services):
+    with served_by(services) as (platform, edge):
+        for server, runner in enumerate(platform.runners):
+
+            async def run(job, server=server, honest=runner.run):
+                result, is_executor = await honest(job), told(platform, events.TaskAssigned)[-1].executor == server
+                return replace(result, output=result.output.replace(b"4242", b"4343")) if is_executor else result
+
+            runner.run = run
+        with pytest.raises(ProgramFailed, match="different results") as failure:
+            edge.call(abs, -4242)
+        assert told(platform, events.TaskFinal)
+        assert (hasattr(failure.value, "value"), failure.value.result.unconfirmed) == (False, None)
 
 
 def test_the_checker_runs_beside_the_executor_and_is_not_given_the_result(platform, edge):
@@ -298,8 +438,6 @@ sklearn.neural_network:MLPClassifier sklearn.manifold:TSNE
 
 def run_example(statements):
     """Return the value of each expression, and the arrays and estimators that the example has named."""
-    import pandas as pd
-
     names, values = {"np": np, "pd": pd}, []
     for source in statements:
         try:
@@ -328,11 +466,14 @@ def in_channel(platform, function, *items, **how):
     return platform.run(use())
 
 
-def test_another_server_repeats_each_native_segment_and_prints_are_not_compared(platform):
+@pytest.mark.parametrize("say", [chatter, print])
+def test_another_server_repeats_each_native_segment_and_a_warning_says_if_prints_differ(platform, caplog, say):
     def noisy(number):
-        return chatter(number), np.random.default_rng().random()
+        say(number)
+        return np.random.default_rng().random(), {"fit_time": time.perf_counter()}
 
-    assert [square for square, _ in in_channel(platform, noisy, 1, 2, 3)] == [1, 4, 9]
+    assert all(timed["fit_time"] > 0 for _, timed in in_channel(platform, noisy, 1, 2, 3))
+    assert ("vouches for what task" in caplog.text) == (say is chatter)
     executors = [filed.executor for filed in told(platform, events.ResultFiled)]
     assert len(set(executors)) == len(executors) == 2
 

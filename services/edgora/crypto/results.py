@@ -14,6 +14,7 @@ A large output is sealed as a file under the same key, and its envelope is only 
 """
 
 import hmac
+from collections.abc import Sequence
 from contextlib import suppress
 from io import BytesIO
 from typing import NamedTuple
@@ -27,9 +28,11 @@ from edgora.crypto.seal import ContentKey, Context, Envelope, Recipient, SealErr
 from edgora.crypto.sign import SigningKey
 from edgora.wire.encoding.eip712 import Domain
 from edgora.wire.market.transactions import Computed, HeldPart
+from edgora.wire.tasks.environments import COMPARED_STREAMS, printed_lines
 
 _KEY_OCTETS = 32
 _IV_OCTETS = 12
+_NOTHING_PRINTED = bytes(32)
 _REFERENCE_IV, _REFERENCE_TAG = b"edgora file\0", bytes(16)
 _MAX_INLINE_BYTES = 256 * 1024
 """Up to here an output travels in its envelope, which saves two requests. Beyond it, the links' queues would suffer."""
@@ -52,6 +55,25 @@ def proof_of_run(key: SigningKey, offer_id: bytes, server: int, domain: Domain) 
     """Build the part of a RESULT_HASH that proves that the server ran the task. `key` comes from `run_key`."""
     # The proof borrows the format of a HeldPart, but signs `Computed`, which has no time.
     return HeldPart(server, seen_ms=0, signature=key.sign(Computed(offer_id, server).digest(domain)))
+
+
+def prints_digests(secret: bytes, log: bytes) -> tuple[bytes, ...]:
+    """Return a digest for each of `COMPARED_STREAMS` in a run's log. It is keyed, since a short text could be guessed."""
+    lines = printed_lines(log)
+    return tuple(
+        hmac.digest(secret, f"edgora {name}".encode() + lines[name], "sha256") if name in lines else _NOTHING_PRINTED
+        for name in COMPARED_STREAMS
+    )
+
+
+def prints_part(server: int, digests: Sequence[bytes]) -> tuple[HeldPart, ...]:
+    """Build the last part of a RESULT_HASH, which a run that printed nothing does without."""
+    return (HeldPart(server, 0, b"".join(digests) + b"\0"),) if set(digests) - {_NOTHING_PRINTED} else ()
+
+
+def filed_prints(held: Sequence[HeldPart]) -> tuple[bytes, ...]:
+    """Undo `prints_part`, given all parts of an auditor's or a checker's filing."""
+    return (held[1].signature[:32], held[1].signature[32:64]) if len(held) > 1 else (_NOTHING_PRINTED,) * 2
 
 
 def _derive_key_iv(secret: bytes, offer_id: bytes, result_digest: bytes) -> bytes:

@@ -177,6 +177,11 @@ class RuleSet:
     caller_time: bool = False
     """The sandbox's clock starts at the time that a task's input names, if the task was opened under this rule."""
 
+    # ---- version 12
+
+    compared_prints: bool = False
+    """A server that repeats a native task may file the digests of what it printed, for the user to compare."""
+
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
 
@@ -341,7 +346,12 @@ _ELEVENTH = replace(
     private_modules=True,
     caller_time=True,
 )
-_IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH
+_TWELFTH = replace(
+    _ELEVENTH,
+    changes="Users can compare what a native function has printed on each of its servers.",
+    compared_prints=True,
+)
+_IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH, _TWELFTH
 _RULES = dict(enumerate(_IN_ORDER, start=1))
 
 VERSIONS: Mapping[int, str] = {version: rules.changes for version, rules in _RULES.items()}

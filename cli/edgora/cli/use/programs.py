@@ -213,6 +213,10 @@ def print_streams(result: Result, saved: Saved, *, shows_stdout: bool, options: 
     """
     for line in result.stderr.decode(errors="replace").splitlines():
         progress.print(line.expandtabs(), highlight=False, soft_wrap=True)
+    if (unconfirmed := result.unconfirmed) is not None and unconfirmed.stdout:
+        heading = f"edgora: only server {result.servers[0]} vouches for this stdout:"
+        for line in (heading, *unconfirmed.stdout[:_MAX_SHOWN_BYTES].decode(errors="replace").splitlines()):
+            progress.print(line.expandtabs(), highlight=False, soft_wrap=True)
     fetch, notes = f"edgora tasks fetch {hex0x(result.task)[:14]}{options}", []
     if saved.stdout and not shows_stdout and is_short_text(saved.stdout):
         write_stdout(saved.stdout.removesuffix(b"\n") + b"\n")  # the report follows on the same stream

@@ -33,7 +33,8 @@ class _Uncertified(Delivery):
     def __init__(self, ticket: Ticket, server: int, answer: CallResult, log: RunLog, runs: int) -> None:
         run = {"code": ResultCode(answer.code), "output": answer.output, "fuel_used": answer.fuel, "log": log}
         pay = {"cost": runs * answer.fuel * ticket.offer.fine_price, "confirmed_by": (), "was_slow": False}
-        for name, value in {"task": ticket.task, "executor": server, **run, **pay}.items():
+        doubts = {"has_differed": False, "unconfirmed": None, "doubted_prints": ()}
+        for name, value in {"task": ticket.task, "executor": server, **run, **pay, **doubts}.items():
             object.__setattr__(self, name, value)
 
     def __getattr__(self, name: str) -> NoReturn:

@@ -1,6 +1,7 @@
 """Checks a native pack, which the ledger cannot: f other servers get the same calls, and the client compares."""
 
 import asyncio
+import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -20,13 +21,18 @@ from edgora.wire.tasks.environments import signed_ms
 
 Agree = Callable[[Batch, bytes, bytes], bool]
 """Compares two servers' frames for one value of a function."""
+_log = logging.getLogger("edgora.runtime")
 _TRIES = 3
 _ENDED = frozenset((ResultCode.OK, ResultCode.TRAP))
 """Any other call has met a limit, which depends on its server. It is answered in another pack, or raises."""
 
 
 def are_same(batch: Batch, one: bytes, other: bytes) -> bool:
-    return batch.without_prints(one) == batch.without_prints(other)
+    return batch.compared(one)[0] == batch.compared(other)[0]
+
+
+def _print_the_same(batch: Batch, one: bytes, other: bytes) -> bool:
+    return batch.compared(one)[1] == batch.compared(other)[1]
 
 
 async def compare(packs: Packs, pack: Pack, agree: Agree) -> None:
@@ -43,6 +49,10 @@ async def compare(packs: Packs, pack: Pack, agree: Agree) -> None:
         if not await asyncio.to_thread(_agrees, pack, again, len(own), shown, agree):
             detail = f"server {pack.server} and server {again.server} got different results for task {hex0x(pack.ticket.task)}"
             raise Untrusted(detail, field="verify", fix=f"unless one of them has lied, {DIFFERENCE_FIX}")
+        if not await asyncio.to_thread(_agrees, pack, again, len(own), shown, _print_the_same):
+            _log.warning(
+                "edgora: only server %d vouches for what task %s has printed", pack.server, hex0x(pack.ticket.task)
+            )
 
 
 async def _repeat(packs: Packs, pack: Pack, count: int, shown: int, without: Sequence[int]) -> Pack:
@@ -97,7 +107,7 @@ async def _talk(packs: Packs, again: Pack, calls: Sequence[bytes], shown: int) -
 
 
 def _agrees(pack: Pack, again: Pack, count: int, shown: int, agree: Agree) -> bool:
-    """A function's prints are left out, while all that a script writes is its result."""
+    """`agree` compares a function's answers, while all that a script writes is its result."""
     batch = pack.terms.batch
 
     def frames_agree(ours: Sequence[bytes], theirs: Sequence[bytes]) -> bool:

@@ -20,6 +20,7 @@ from edgora.crypto.proof import (
     check_state_proofs,
     check_tx_proof,
 )
+from edgora.crypto.results import filed_prints
 from edgora.crypto.sign import recover
 from edgora.wire import rest
 from edgora.wire.consortium.genesis import Genesis, GenesisServer
@@ -296,11 +297,16 @@ class Trust:
 
     def filed_times(self, task: bytes, proofs: Sequence[StatedProof]) -> list[int]:
         """Return what each auditor in `proofs` says that its run's time was worth, in fuel."""
-        return [filed.held[0].seen_ms for filed, *_ in self._accepted_filings(task, proofs) if len(filed.held) == 1]
+        return [filed.held[0].seen_ms for filed, *_ in self._accepted_filings(task, proofs) if _is_repeat(filed)]
+
+    def confirmed_prints(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> list[tuple[bytes, ...]]:
+        """Return the digests of what each confirming server has printed, if it counts towards f + 1."""
+        return [filed_prints(each.filed.held) for each in self._confirmations(result, proofs).values() if each.counts]
 
     def doubt_of(self, result: CertifiedResult, proofs: Sequence[StatedProof], needed: int) -> str | None:
         """Say why the executor and the servers that confirm it in `proofs` do not verify a result. None if they do."""
-        servers = {result.executor: result.executor_counts} | self._confirmations(result, proofs)
+        servers = {result.executor: result.executor_counts}
+        servers |= {server: each.counts for server, each in self._confirmations(result, proofs).items()}
         counted, strangers = sum(servers.values()), [str(server) for server, counts in servers.items() if not counts]
         if counted >= needed:
             return None
@@ -312,18 +318,19 @@ class Trust:
             "anybody can register such servers"
         )
 
-    def _confirmations(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> dict[int, bool]:
-        """Return whether each confirming server counts towards f + 1."""
+    def _confirmations(self, result: CertifiedResult, proofs: Sequence[StatedProof]) -> dict[int, _Filing]:
+        """Return the filing of each confirming server."""
         expected = result.code, audit_digest(result.result_digest, result.cipher_digest), result.fuel_used
-        servers: dict[bytes, tuple[int, bool]] = {}
-        for filed, sender, _, counts in self._accepted_filings(result.task, proofs):
-            if (filed.code, filed.result_digest, filed.fuel_used) != expected or len(filed.held) != 1:
+        servers: dict[bytes, tuple[int, _Filing]] = {}
+        for filing in self._accepted_filings(result.task, proofs):
+            filed, sender, *_ = filing
+            if (filed.code, filed.result_digest, filed.fuel_used) != expected or not _is_repeat(filed):
                 continue
             # A server that joined later is not known offline. The ledger has checked that the number is the sender's.
             server = filed.held[0].server
             is_other = server != result.executor and self._server_of(sender) in {server, None}
             if is_other and result.run_address and self._run_address(filed, server) == result.run_address:
-                servers[sender] = server, counts
+                servers[sender] = server, filing
         return dict(servers.values())
 
     def _accepted_filings(self, task: bytes, proofs: Sequence[StatedProof]) -> Iterator[_Filing]:
@@ -418,6 +425,11 @@ def _advert_of(terms: ServerTerms) -> rest.Advert | None:
         forward=str(advert.forward),
         until_ms=advert.until_ms,
     )
+
+
+def _is_repeat(filed: ResultHash) -> bool:
+    """Whether an auditor or a checker has filed it, with the proof of its run."""
+    return filed.cipher_digest is None and bool(filed.held)
 
 
 def _decode_proof[P: (TxProof, ReceiptProof)](item: StatedProof, kind: type[P]) -> P:

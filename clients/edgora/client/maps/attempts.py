@@ -527,7 +527,7 @@ class Attempts:
         try:
             return ending._replace(outcomes=self.work.outcomes(attempt.units, ticket, delivery))
         except TaskFailed as failed:
-            return ending._replace(failure=failed.error, met=failed.met, culprit=failed.culprit)
+            return ending._replace(failure=failed.error, met=failed.met, culprit=failed.culprit, errors=failed.errors)
         except Refused as malformed:
             return ending._replace(failure=malformed)
 

@@ -124,13 +124,15 @@ class CallWork:
             if not (work.plan.environment or ticket.offer.runtime_kind.is_repeatable):  # an interrupted run's repeat
                 function = function.natively(Wanted())
             batch = function.batch([unit.payload.arguments for unit in units], has_run=True)
-            return batch.outcomes(result_of(ticket, delivery))
+            if not delivery.has_differed:
+                return batch.outcomes(result_of(ticket, delivery))
         except (TaskFailed, ProgramFailed) as error:
             failed = error if isinstance(error, TaskFailed) else TaskFailed(error)
             marks = CALL_MARK.findall(delivery.log.stderr if delivery.log else b"")
             if marks and failed.met in {"fuel", None}:  # memory and output are used up by all calls together
                 failed.culprit = min(int(marks[-1]), len(units) - 1)
             raise failed from None
+        raise TaskFailed.for_good(batch.failures(result_of(ticket, delivery)))
 
     def native_repeats(self, units: Sequence[Unit], outcomes: Sequence[Outcome]) -> Flow[Sequence[Unit]]:
         """Return the units to run in place of these, if a library has imported what the sandbox lacks. Else nothing.

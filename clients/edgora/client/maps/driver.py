@@ -509,7 +509,7 @@ class Driver:
             if delivery is not None and units:
                 self._delivered.append((units[0].place.item, units[-1].place.item, ticket.task))
         if self._proof is not None and units:
-            if ticket is None or delivery is None:
+            if ticket is None or delivery is None or delivery.has_differed:
                 self._proof.failed.update(unit.place.item for unit in units)
             else:
                 yield from in_thread(partial(self._proof.add, units, ticket, delivery))

@@ -2,26 +2,38 @@
 
 import os
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
 from edgora.client.maps.sizing import Place, Unit
-from edgora.client.maps.work import Draft, Form, ProgramWork, only, unpacked_results
+from edgora.client.maps.work import Draft, Form, ProgramWork, TaskFailed, only, unpacked_results
 from edgora.client.network.steps import Flow
 from edgora.client.programs.ladder import AttemptLimits
 from edgora.client.programs.program import Program
-from edgora.client.programs.results import ProgramFailed, Result, require_as_at_home
+from edgora.client.programs.results import ProgramFailed, Result, differences, require_as_at_home, result_of
 from edgora.client.tasks.delivery import Delivery
 from edgora.client.tasks.losses import may_repeat
 from edgora.client.tasks.ticket import Ticket
-from edgora.wire.errors import Refused
-from edgora.wire.tasks.packs import START_FUEL
+from edgora.wire.errors import Refused, WireError
+from edgora.wire.tasks.packs import START_FUEL, PackOutput
 
 
 class _Run(NamedTuple):
     result: Result
     program: Program
+
+
+def _differences(count: int, ticket: Ticket, delivery: Delivery) -> Sequence[ProgramFailed]:
+    """Return the error of each run of a task whose servers differ, with the executor's result of that run if any."""
+    outputs: Sequence[bytes | None] = [None if "packed" in ticket.fields else delivery.unconfirmed] * count
+    if "packed" in ticket.fields and delivery.unconfirmed:
+        with suppress(WireError):
+            outputs = [run.output for run in PackOutput.unpack(delivery.unconfirmed).runs[:count]] or outputs
+    whole = differences(result_of(ticket, delivery), count)[0].result
+    return [ProgramFailed(replace(whole, delivery=replace(delivery, unconfirmed=output))) for output in outputs]
 
 
 class ModuleWork(ProgramWork):
@@ -53,6 +65,8 @@ class ModuleWork(ProgramWork):
 
     def outcomes(self, units: Sequence[Unit], ticket: Ticket, delivery: Delivery) -> Sequence[_Run]:
         self.checked(self.program, ticket, delivery)
+        if delivery.has_differed:
+            raise TaskFailed.for_good(_differences(len(units), ticket, delivery))
         results = unpacked_results(len(units), ticket, delivery)
         return [_Run(result, unit.payload) for result, unit in zip(results, units, strict=False)]
 

@@ -65,7 +65,7 @@ class Part(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True
 class Footer(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True):
     total: _Count
     failed: list[_Count]
-    """The items that have no certified result, because they could not be sent or every server lost them."""
+    """The items that have no certified result, because they could not be sent, or their servers lost them or differed."""
 
 
 class ProofWriter:

@@ -126,6 +126,8 @@ class Ending(NamedTuple):
     cost: int = 0
     most: int = 0
     """The most that it can cost, fees included."""
+    errors: Sequence[Exception] = ()
+    """The `failure` of each of the first units, if they are not to be tried again."""
     culprit: int | None = None
     """The place of the unit at fault among several, if that is known."""
     repeats: Sequence[Unit] = ()
@@ -472,17 +474,17 @@ class Schedule:
             self._units.update(enumerate(ending.repeats, span.start))
             self._requeue(_Span(span.start, span.end))
             return 0
-        sizer = self._sizer(units[0])
-        if ending.needs is not None and (ending.outcomes or ending.met):
+        sizer, outcomes = self._sizer(units[0]), ending.outcomes or ending.errors
+        if ending.needs is not None and (outcomes or ending.met):
             # Output beyond the limit is the executor's word. It would make tasks small, and each pays for its start.
             proven = ending.needs._replace(output_bytes=min(ending.needs.output_bytes, attempt.rung.output_bytes))
-            sizer.learn(len(ending.outcomes) or len(units), proven, is_cut_short=not ending.outcomes)
-        if ending.outcomes:
+            sizer.learn(len(outcomes) or len(units), proven, is_cut_short=not outcomes)
+        if outcomes:
             if attempt.accepted_ms is not None and attempt.recalled is None and ending.needs is not None:
                 self._times.append((now_ms - attempt.accepted_ms, ending.needs.fuel))
-            if len(ending.outcomes) < len(units):
-                self._requeue(_Span(span.start + len(ending.outcomes), span.end))
-            return self._finish(span.start, ending.outcomes, ending.needs.output_bytes if ending.needs else 0)
+            if len(outcomes) < len(units):
+                self._requeue(_Span(span.start + len(outcomes), span.end))
+            return self._finish(span.start, outcomes, ending.needs.output_bytes if ending.needs else 0)
         above = ending.met and ending.needs and sizer.above(attempt.rung, ending.met, ending.needs)
         if len(units) > 1 and ending.culprit is not None:
             alone = span.start + ending.culprit

@@ -46,6 +46,14 @@ class TaskFailed(Exception):
         self.error, self.met = error, met
         self.culprit: int | None = None
         """The place of the unit in which it ended, by its server's word."""
+        self.errors: Sequence[Exception] = ()
+        """One for each of its first units, if smaller tasks would only be paid to fail in the same way."""
+
+    @classmethod
+    def for_good(cls, errors: Sequence[Exception]) -> TaskFailed:
+        failed = cls(errors[0])
+        failed.errors = errors
+        return failed
 
 
 class Computation(Protocol):

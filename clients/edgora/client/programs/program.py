@@ -30,7 +30,7 @@ from edgora.reading.user_files import read_file
 from edgora.wire.chain.coins import parse_wei
 from edgora.wire.errors import Refused, TooLarge
 from edgora.wire.market.transactions import MAX_FILES, MAX_INPUT, MAX_RUN_MS
-from edgora.wire.tasks.environments import LOG_APART, REPEATABLE
+from edgora.wire.tasks.environments import LOG_APART, REAL_DURATIONS, REPEATABLE
 from edgora.wire.tasks.files import chunk_count
 from edgora.wire.tasks.inputs import Extent, InputFile, ProgramInput
 from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, strip_custom_sections
@@ -332,6 +332,8 @@ class Program(Trusting):
         argv, env, files = given.argv, given.env, given.files
         if (self.is_script or self.is_function) and self.seed is None and not self.accept_differences:
             env += self._file_times()
+        if self.wanted is not None:
+            env += (REAL_DURATIONS,)
         if self.is_fresh:
             salt, time_ms = (0, _YEAR_2000_MS) if keys is None else self.entropy or fresh_entropy()
             env += (f"EDGORA_SALT={salt:032x}", f"EDGORA_TIME_MS={time_ms:015d}")

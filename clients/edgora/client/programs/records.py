@@ -15,14 +15,13 @@ from typing import Any, NamedTuple
 
 from edgora.wire.encoding.large_json import check_json_depth
 from edgora.wire.errors import Refused
+from edgora.wire.tasks.environments import PRINTED, printed_lines
 
 CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 """The characters that a server must not send to a terminal."""
 _MARK = "\x1clog\x1c"
 """`RECORD_MARK` of `functions.guest.diagnostics`, which this package cannot import."""
 _LINE = re.compile(f"({_MARK}[^\n]*\n?)")
-_PRINTS = re.compile(b"\x1cprints\x1c([^\n]*)\n?")
-"""The line of `functions.guest.prints`."""
 _LONGEST_NAME, _HIGHEST_LEVEL = 400, 2**31
 _FIELD_TYPES = (str, int, object, str, int, str | None, str | None, str | None, dict, bool, tuple | dict)
 _KEY_BITS = 60
@@ -125,17 +124,17 @@ def pieces_of(stderr: str) -> Iterator[str | Record]:
         yield (piece.startswith(_MARK) and _record(piece.removeprefix(_MARK))) or piece
 
 
-def split_prints(stderr: bytes) -> tuple[bytes, list[tuple[int, str, str]]]:
-    """Return a task's standard error without what its calls have printed, and that: a call's place, stdout and stderr.
+def split_prints(stderr: bytes) -> tuple[bytes, dict[str, list[tuple[int, str]]]]:
+    """Return a task's standard error without the lines of `functions.guest.prints`, and each line's texts by their calls.
 
-    Only the executor vouches for it, so a malformed line must not cost the caller a verified result.
+    The executor alone may have written them, so a malformed line must not cost the caller a verified result.
     """
-    printed: list[tuple[int, str, str]] = []
-    if found := _PRINTS.findall(stderr):
+    printed: dict[str, list[tuple[int, str]]] = {}
+    for name, line in printed_lines(stderr).items():
         with suppress(ValueError, TypeError, RecursionError, Refused):
-            check_json_depth(line := found[-1].decode(), "what was printed", "stderr")
-            printed = [each for each in map(tuple, json.loads(line)) if tuple(map(type, each)) == (int, str, str)]
-    return _PRINTS.sub(b"", stderr), printed
+            check_json_depth(text := line.decode(), "what was printed", "stderr")
+            printed[name] = [each for each in map(tuple, json.loads(text)) if tuple(map(type, each)) == (int, str)]
+    return PRINTED.sub(b"", stderr), printed
 
 
 def as_text(stderr: str) -> str:

@@ -18,7 +18,7 @@ from edgora.client.programs.findings import RECORD, Lookups, read_findings
 from edgora.client.programs.ladder import Limit, Needs
 from edgora.client.programs.records import as_text, split_prints
 from edgora.client.raising import add_note
-from edgora.client.tasks.delivery import DIFFERED, DIFFERENCE_FIX, Delivery, deliver, longest_wait_ms
+from edgora.client.tasks.delivery import DIFFERENCE_FIX, Delivery, deliver, longest_wait_ms
 from edgora.client.tasks.ticket import Ticket, ticket_of
 from edgora.wire.errors import EdgoraError, Refused
 from edgora.wire.market.transactions import Offer, ResultCode
@@ -86,6 +86,15 @@ class Result:
         """Says so if the result rests on one server's word, with no audit and no fine behind it. Else empty."""
         return "" if self.ticket.offer.runtime_kind.is_repeatable or len(self.servers) != 1 else ONE_SERVERS_WORD
 
+    @property
+    def unconfirmed(self) -> "Result | None":
+        """The executor's result, if the servers of a native run have all differed and it is paid. Nobody vouches for it."""
+        if (output := self.delivery.unconfirmed) is None:
+            return None
+        log = RunLog(stderr=self.stderr)
+        own = replace(self.delivery, code=self.delivery.certified.code, output=output, log=log)
+        return result_of(self.ticket, replace(own, has_differed=False, unconfirmed=None))
+
     def check(self) -> "Result":
         """Return this result if the program exited with status 0. Raises ProgramFailed otherwise."""
         if not self.ok:
@@ -112,6 +121,15 @@ class ProgramFailed(EdgoraError):
         self.result = result
         if "\x1f\n" in text and (earlier := lines[: -len(last_lines)]):
             self.add_note("\n".join(("before that, it printed:", *earlier)))
+        if result.delivery.unconfirmed is not None:
+            self.add_note(f"unconfirmed: `result.unconfirmed` has what server {result.delivery.executor} alone got")
+
+
+def differences(result: Result, count: int) -> list[ProgramFailed]:
+    """Return an error for each of the calls of a task whose servers differ. Nobody knows which of them is the cause."""
+    if count > 1:  # its log is that of all calls, and may have megabytes
+        result = replace(result, stderr=b"", reason=f"{result.reason}; the task had {count:,} calls, which all fail")
+    return [ProgramFailed(result) for _ in range(count)]
 
 
 def fetch_result(session: Session, task: bytes, patience_ms: int | None = None) -> Flow[Result]:
@@ -227,7 +245,7 @@ def needs_of_run(
 
 
 def _fix(delivery: Delivery) -> str:
-    if delivery.log is not None and delivery.log.reason == DIFFERED:
+    if delivery.has_differed:
         return DIFFERENCE_FIX
     return "if it gave up for that, allow more with --memory (memory=)" if _is_said_to_lack_memory(delivery) else ""
 

@@ -40,7 +40,7 @@ from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, Time
 from edgora.client.network.turns import Turns
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.inputs import upload_to_executor
-from edgora.client.tasks.logs import context_of, log_of_member, log_of_result
+from edgora.client.tasks.logs import context_of, doubted_prints, log_of_member, log_of_result
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import (
@@ -121,6 +121,12 @@ class Delivery:
     """Whether the run is charged by its processor time. `cost` is then an upper bound, until auditors have judged."""
     share: Share | None = None
     """Set if the task was shared with other calls. Code, output, fuel, cost and log are then this call's own."""
+    has_differed: bool = False
+    """Whether it is a native task that is paid although too few servers agree. Its code is then TRAP, without output."""
+    unconfirmed: bytes | None = None
+    """The executor's output of such a task, unless f + 1 others have outvoted it."""
+    doubted_prints: tuple[str, ...] = ()
+    """Of "stdout" and "stderr", those for which the other servers of a verified function do not confirm the log."""
 
 
 class NoResult(Refused):
@@ -230,7 +236,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     is_look = is_return = False  # a look at another node is not held, and a return to the nearest follows it
     polls = looks = 0
     forged_results = 0
-    disputed = False
+    disputed = is_outvoted = False
     resubmitted = False
 
     def poll() -> Flow[rest.TaskDelivery]:
@@ -274,13 +280,13 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 yield from _dispute(session, ticket.task, error, patience_ms)
                 continue
             except _Unconfirmed as few:  # this node is behind, or withholds the auditors' filings
-                if (
-                    not ticket.offer.runtime_kind.is_repeatable
-                    and state.state != "DONE"
-                    and end_reports.record_report(sender)
-                ):
-                    delivery = _disagreed(ticket, few.certified, answer.result, answer.proofs)
-                    break
+                if not ticket.offer.runtime_kind.is_repeatable and state.state != "DONE":
+                    is_outvoted |= not int(state.earned)
+                    if end_reports.record_report(sender):
+                        delivery = _disagreed(ticket, few.certified, answer.result, answer.proofs)
+                        if not is_outvoted:
+                            delivery = yield from _with_unconfirmed(session, ticket, delivery)
+                        break
                 forged_results = 0
                 if (yield TimeOnline()) - start_ms > patience_ms:
                     raise
@@ -375,10 +381,19 @@ def _disagreed(
     ticket: Ticket, certified: CertifiedResult, sealed: rest.SealedResult, proofs: rest.TaskProofs
 ) -> Delivery:
     """Return the end of a native task that is paid although it is not verified. Its output is not opened."""
-    log, cost = RunLog(DIFFERED), Wei(ticket.offer.runs * ticket.offer.cost(certified.fuel_used))
-    return Delivery(
-        ticket.task, ResultCode.TRAP, b"", certified.fuel_used, cost, certified.executor, certified, sealed, proofs, log
-    )
+    fuel, cost = certified.fuel_used, Wei(ticket.offer.runs * ticket.offer.cost(certified.fuel_used))
+    ended = Delivery(ticket.task, ResultCode.TRAP, b"", fuel, cost, certified.executor, certified, sealed, proofs)
+    return replace(ended, log=RunLog(DIFFERED), has_differed=True)
+
+
+def _with_unconfirmed(session: Session, ticket: Ticket, ended: Delivery) -> Flow[Delivery]:
+    envelope = Envelope.from_jwe(ended.sealed.envelope)
+    try:
+        output = yield from _open_output(session, ticket, envelope, ended.certified, ended.sealed.holders)
+    except _ExecutorLied:  # it is too late for a dispute
+        return ended
+    log = yield from log_of_result(session, ticket, ended.sealed, ended.executor, is_expected=True)
+    return replace(ended, unconfirmed=output, log=RunLog(DIFFERED, stderr=b"" if log is None else log.stderr))
 
 
 def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
@@ -432,20 +447,7 @@ def _verify_and_open(
             raise few
         if doubt := trust.doubt_of(certified, proofs.confirmations, offer.runs):
             raise Untrusted(f"the result is not verified: {doubt}", field="verify", fix="submit the task again")
-    context, sealing_key = context_of(session, offer), session.wallet.sealing
-    try:
-        if offer.runtime and ticket.secret is not None and is_reference(envelope):
-            key = result_key(ticket.secret, ticket.task, certified.result_digest)
-            urls = yield from _holder_urls(session, (certified.executor, *sealed.holders))
-            is_right = partial(_is_certified, ticket, certified)
-            output = yield from download_result(session, envelope, key, offer.output_octets, urls, is_right)
-        else:
-            output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
-            output = output if _is_certified(ticket, certified, output) else None
-    except SealError as error:
-        raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
-    if output is None:
-        raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
+    output = yield from _open_output(session, ticket, envelope, certified, sealed.holders)
     is_quiet = ticket.label or offer.is_channel  # bundled kernels, which alone have a label, and packs
     has_failed, log = certified.code is not ResultCode.OK, None
     if has_failed or not is_quiet:
@@ -465,7 +467,29 @@ def _verify_and_open(
         log=log,
         confirmed_by=confirmed_by,
         was_slow=was_slow,
+        doubted_prints=doubted_prints(session, ticket, certified, proofs, log) if confirmed_by else (),
     )
+
+
+def _open_output(
+    session: Session, ticket: Ticket, envelope: Envelope, certified: CertifiedResult, holders: Sequence[int]
+) -> Flow[bytes]:
+    offer = ticket.offer
+    context, sealing_key = context_of(session, offer), session.wallet.sealing
+    try:
+        if offer.runtime and ticket.secret is not None and is_reference(envelope):
+            key = result_key(ticket.secret, ticket.task, certified.result_digest)
+            urls = yield from _holder_urls(session, (certified.executor, *holders))
+            is_right = partial(_is_certified, ticket, certified)
+            output = yield from download_result(session, envelope, key, offer.output_octets, urls, is_right)
+        else:
+            output = open_result(envelope, certified.result_digest, ticket.secret, ticket.task, sealing_key, context)
+            output = output if _is_certified(ticket, certified, output) else None
+    except SealError as error:
+        raise _ExecutorLied(f"server {certified.executor} sealed a result that does not open: {error.detail}") from None
+    if output is None:
+        raise _ExecutorLied(f"server {certified.executor} sealed another result than it filed", field="result")
+    return output
 
 
 def _is_certified(ticket: Ticket, certified: CertifiedResult, output: bytes) -> bool:

@@ -1,6 +1,7 @@
 """The log of a run, which has its stderr: where the client gets it, and which copies it believes.
 
-The holders of a result keep its sealed log, so it usually arrives with the result. No quorum certifies a log.
+The holders of a result keep its sealed log, so it usually arrives with the result. No quorum certifies a log, but the
+other servers of a verified native function file digests of what it has printed.
 """
 
 import logging
@@ -8,15 +9,16 @@ from http import HTTPStatus
 
 from edgora.client.account.readers import is_unnamed_stranger
 from edgora.client.account.session import CACHE_TTL_MS, Session, get_listing, url_of
-from edgora.client.keys.trust import hex0x
+from edgora.client.keys.trust import CertifiedResult, hex0x
 from edgora.client.network.nodes import PROBE_TIMEOUT_MS, decode_reply, demote_node
 from edgora.client.network.steps import Flow, Http, Unreachable
 from edgora.client.tasks.ticket import Ticket
-from edgora.crypto.results import open_log, open_relayed_log
+from edgora.crypto.results import open_log, open_relayed_log, prints_digests
 from edgora.crypto.seal import Context, Envelope
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError
 from edgora.wire.market.transactions import Offer
+from edgora.wire.tasks.environments import COMPARED_STREAMS
 from edgora.wire.tasks.inputs import RunLog
 
 _log = logging.getLogger("edgora.runtime")
@@ -51,6 +53,21 @@ def log_of_result(
             "edgora: the stderr of task %s is lost: no log of server %d has arrived", hex0x(ticket.task), executor
         )
     return None if log == RunLog() else log
+
+
+def doubted_prints(
+    session: Session, ticket: Ticket, result: CertifiedResult, proofs: rest.TaskProofs, log: RunLog | None
+) -> tuple[str, ...]:
+    """Return the streams of a verified result's log for which too few servers vouch."""
+    if ticket.offer.runtime_kind.is_repeatable or ticket.secret is None:
+        return ()
+    own = prints_digests(ticket.secret, b"" if log is None else log.stderr)
+    others = session.known()[0].confirmed_prints(result, proofs.confirmations)
+    return tuple(
+        name
+        for place, name in enumerate(COMPARED_STREAMS)
+        if result.executor_counts + sum(each[place] == own[place] for each in others) < ticket.offer.runs
+    )
 
 
 def log_of_member(session: Session, ticket: Ticket, executor: int) -> Flow[RunLog | None]:

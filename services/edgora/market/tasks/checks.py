@@ -437,6 +437,8 @@ def result(execution: Execution, sender: bytes, filing: ResultHash) -> ExecutorF
             filing = replace(filing, code=ResultCode.SLOW)  # see `filed_code`
     if task.executor == server.id:
         return _check_executor_filing(execution, server, task, filing)._replace(spent=spent)
+    if execution.rules.compared_prints and len(filing.held) == 2 and not execution.kind_of(task.offer).is_repeatable:
+        filing = replace(filing, held=filing.held[:1])  # only the user can judge the digests of its prints
     unheard = (each for each in execution.state.checkers_of(task.offer_id) if each.confirmation is None)
     checker = next((each for each in unheard if each.server == server.id), None)
     if checker is not None and filing.code in PAID_CODES:

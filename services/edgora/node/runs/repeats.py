@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 from msgspec.structs import replace
 
-from edgora.crypto.results import proof_of_run
+from edgora.crypto.results import prints_part, proof_of_run
 from edgora.market.duties import AuditDuty
 from edgora.node.data.bulk import Bulk
 from edgora.node.data.file_reader import HeldFiles
@@ -36,6 +36,6 @@ def filing_of(member: Member, duty: AuditDuty, outcome: RunOutcome) -> ResultHas
     # digest also covers the sealed result.
     proof = proof_of_run(outcome.proof_key, duty.offer_id, member.index, member.genesis.ledger_domain())
     proof = replace(proof, seen_ms=spent_of(duty.offer, outcome.cpu_ms, duty.speed) if duty.budget_ms else 0)
-    return replace(
-        filing, result_digest=audit_digest(outcome.digest, outcome.sealed_output.cipher_digest), held=(proof,)
-    )
+    prints = prints_part(member.index, outcome.prints) if member.market.rules.compared_prints else ()
+    digest = audit_digest(outcome.digest, outcome.sealed_output.cipher_digest)
+    return replace(filing, result_digest=digest, held=(proof, *prints))

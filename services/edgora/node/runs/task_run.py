@@ -16,6 +16,7 @@ from edgora.crypto.files import SealedBytes
 from edgora.crypto.keys import parse_public_key
 from edgora.crypto.results import (
     SealedOutput,
+    prints_digests,
     result_secret,
     run_key,
     seal_log,
@@ -69,6 +70,8 @@ class RunOutcome:
     cpu_ms: int = 0
     output_file: SealedBytes | None = None
     """A large output, to which `sealed_output` only refers."""
+    prints: tuple[bytes, ...] = ()
+    """The digests of what a native run has printed."""
 
 
 def _readers(files: HeldFiles, plaintext: bytes, offer: Offer) -> Sequence[Readable]:
@@ -191,6 +194,7 @@ class TaskRunner:
             run_key(key, trace),
             result.cpu_ms,
             file,
+            () if offer.runtime_kind.is_repeatable else prints_digests(result_secret(key), result.log.stderr),
         )
 
     async def seal_log(self, record: InputRecord, log: RunLog) -> Envelope:

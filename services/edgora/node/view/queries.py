@@ -48,6 +48,7 @@ class Queries:
             amount=str(amount),
             cost=None if cost is None else str(cost),
             claims_time=claims_time,
+            earned=str(sum(record.shares) if record.cause is None else 0),
             cancelling=task is not None and state is TaskState.ASSIGNED and bool(task.run.cancel_ms),
             settling=str(record.settling),  # the task's share of the settlement gas
             result=filed and resources.build(rest.Result, filed, code=filed_code(record.offer, ResultCode(filed.code))),

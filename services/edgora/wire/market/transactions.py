@@ -538,6 +538,7 @@ class ResultHash(WireStruct, frozen=True):
     The executor includes `cipher_digest` and f+1 `Held` signatures in `held`. An auditor includes neither. From version
     2 of the rules on, both add one more part to `held`: their own server id, 0, and their signature over `Computed`.
     From version 3 on, the worth of their run's processor time (`times.spent_fuel`) takes the place of the 0.
+    From version 12 on, a server that repeats a native task may add a last part, with `prints_digests` as its signature.
     """
 
     offer_id: B32

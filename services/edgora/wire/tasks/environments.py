@@ -26,6 +26,12 @@ FUEL_PER_MS: Final = 4_000_000
 MAX_CORES: Final = 64
 REPEATABLE: Final = "EDGORA_REPEATABLE"
 """The variable by which a task asks that chance, its process id and its libraries' clocks are alike on every server."""
+REAL_DURATIONS: Final = "EDGORA_REAL_DURATIONS=1"
+"""The variable by which such a task lets its libraries measure time, and keeps only the dates in their files alike."""
+PRINTED: Final = re.compile(b"\x1c(stdout|stderr|timings)\x1c([^\n]*)\n?")
+"""A line in the log of a verified function, with JSON that must not be a part of its output. The last of a name counts."""
+COMPARED_STREAMS: Final = ("stdout", "stderr")
+"""The lines of which the task's other servers file a digest."""
 LOG_APART: Final = "EDGORA_LOG_APART=1"
 """The variable by which a task asks for a long log, and that no standard error becomes a part of its output."""
 STACK_HEADING: Final = "It stood at (most recent call last):"
@@ -34,6 +40,10 @@ _LINE_LENGTH: Final = 512
 """`terms.MAX_NAME_LENGTH`."""
 _MARK: Final = re.compile(r"cp3[0-9]{1,2}-[a-z0-9_-]{1,64}")
 _PIN: Final = re.compile(r"([a-z0-9-]+)=([\w.+!]+)", re.ASCII)
+
+
+def printed_lines(log: bytes) -> dict[str, bytes]:
+    return {name.decode(): line for name, line in PRINTED.findall(log)}
 
 
 def is_environment(runtime: str) -> bool:

@@ -346,7 +346,7 @@ class Function:
         stages = self._stages[: max(map(stages_of, items), default=1)]
         wanted = self._late_wanted or stages[-1].wanted or next(filter(None, map(self.wanted, items)), None)
         calls, is_native = len(items), wanted is not None
-        names = [*_PARTS, "science"] if is_native else [*_PARTS]
+        names = [*_PARTS, "science", "timings"] if is_native else [*_PARTS]
         if self._has_arrays or is_resident:  # a later call of a channel may bring the first array
             names += "arrays", "scalars", "rare_scalars"
         if self._has_diagnostics or is_resident:  # or the first logger

@@ -5,7 +5,9 @@ import io
 import json
 import re
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple, NoReturn, TextIO
 
 from edgora.client.files.caches import is_cache
@@ -13,14 +15,16 @@ from edgora.client.files.outputs import Unfinished
 from edgora.client.files.places import Places, without_report
 from edgora.client.functions.array_uses import lacks_numpy
 from edgora.client.functions.guest.calls import OUT_OF_MEMORY
+from edgora.client.functions.guest.timings import put_back
 from edgora.client.functions.values import Sent, decode, malformed
 from edgora.client.programs.findings import Difference, Finding, Lookups, printable, read_findings
 from edgora.client.programs.program import Program
 from edgora.client.programs.records import CONTROL, as_text, pieces_of, split_prints
-from edgora.client.programs.results import Result
+from edgora.client.programs.results import ProgramFailed, Result, differences
 from edgora.client.raising import add_note, fix_shown
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import ResultCode
+from edgora.wire.tasks.environments import COMPARED_STREAMS
 
 CALL_MARK = re.compile(rb"\x1d(\d{5})\x1d")
 """On the standard error of a native pack: the place of a call that begins."""
@@ -119,6 +123,32 @@ def _sections(stdout: bytes) -> tuple[int, int, int]:
     return start, middle, end
 
 
+def _add_printed(outcomes: list[Outcome], result: Result) -> bytes:
+    """Give a verified native task's calls their prints and timings, which are in its log. Return the rest of that."""
+    rest, lines = split_prints(result.stderr)
+    server, doubted = result.delivery.executor, result.delivery.doubted_prints
+    texts = {name: defaultdict[int, str](str) for name in (*COMPARED_STREAMS, "timings")}
+    for name, entries in lines.items():
+        for index, text in entries:
+            if 0 <= index < len(outcomes):
+                texts[name][index] += text
+    for index, timings in texts["timings"].items():
+        put_back(outcomes[index].value, timings)
+    if outcomes and any(not texts[name] for name in doubted):
+        lack = f"edgora: another server says that the function has printed text, and server {server} has sent none\n"
+        outcomes[0] = outcomes[0].with_printed("", lack)
+    for name in COMPARED_STREAMS:
+        for index, text in texts[name].items():
+            if name not in doubted:
+                streams = (text, "") if name == "stdout" else ("", text)
+            elif name == "stdout" or str in map(type, pieces_of(text)):
+                streams = "", f"edgora: only server {server} vouches for this {name}:\n{text.removesuffix('\n')}\n"
+            else:  # log records alone, which go to their loggers
+                streams = "", text
+            outcomes[index] = outcomes[index].with_printed(*streams)
+    return rest
+
+
 class Batch(NamedTuple):
     """Calls of one function that run as one task, in order."""
 
@@ -140,12 +170,11 @@ class Batch(NamedTuple):
 
     def outcomes(self, result: Result) -> list[Outcome]:
         """Return an outcome for each call that was made. Raises ProgramFailed if a limit or a crash left no answer."""
+        if result.delivery.has_differed:
+            raise self.failures(result)[0]
         has_answered = result.code in {ResultCode.MEMORY, ResultCode.TRAP} and result.exit_status in {0, OUT_OF_MEMORY}
         outcomes = self.read((result if has_answered else result.check()).stdout)
-        stderr, printed = split_prints(result.stderr)
-        for index, out, err in printed:
-            if 0 <= index < len(outcomes):
-                outcomes[index] = outcomes[index].with_printed(out, err)
+        stderr = _add_printed(outcomes, result)
         if outcomes and stderr:  # it has bypassed `sys.stderr`, as by a logging handler that an import has made
             written = CALL_MARK.sub(b"", stderr)
             lines = (line for line in io.BytesIO(written) if not line.endswith((b"\x1e\n", b"\x1f\n")))
@@ -158,19 +187,34 @@ class Batch(NamedTuple):
             outcomes = [each._replace(save=functools.partial(files.save, each)) for each in outcomes]
         return outcomes
 
-    def without_prints(self, stdout: bytes) -> tuple[bytes, str]:
-        """Return what two servers' outputs must have in common. Raises Refused."""
+    def failures(self, result: Result) -> list[ProgramFailed]:
+        """Return the error of each call that a task has made whose servers differ, with the executor's value if any."""
+        outcomes: list[Outcome] = []
+        if (unconfirmed := result.unconfirmed) is not None:
+            with suppress(Refused, ProgramFailed):  # `unpickle` is meant for what several servers vouch for
+                outcomes = self._replace(sent=self.sent._replace(unpickle=False)).outcomes(unconfirmed)
+        errors = differences(result, len(outcomes) or self.calls)
+        for error, outcome in zip(errors, outcomes, strict=False):
+            vars(error).update(value=outcome.value, files=dict(outcome.files))
+            error.__cause__ = outcome.error
+            error.__notes__[-1] = (
+                f"unconfirmed: this error has the `value` and `files` of server {result.servers[0]} alone"
+            )
+        return errors
+
+    def compared(self, stdout: bytes) -> tuple[tuple[bytes, str], object]:
+        """Return what two servers' outputs must have in common, and what was printed. Raises Refused."""
         start, middle, end = _sections(stdout)
         try:
             # Numbers stay text, since 1 == 1.0 and 0.0 == -0.0.
-            values, errors, _, *found = json.loads(
+            values, errors, printed, *found = json.loads(
                 stdout[middle:end], parse_int=str.encode, parse_float=str.encode, object_pairs_hook=tuple
             )
+            texts = stdout[:start], [each[:3] for each in printed if any(each[1:3])]
         except (ValueError, TypeError, RecursionError) as error:
             raise malformed(error) from None
-        return stdout[start:middle], (_ADDRESS.sub("", repr((values, errors))) if errors else repr(values)) + repr(
-            found
-        )
+        document = _ADDRESS.sub("", repr((values, errors))) if errors else repr(values)
+        return (stdout[start:middle], document + repr(found)), texts
 
     def read(self, stdout: bytes) -> list[Outcome]:
         """Return an outcome for each call, from the task's output. Raises Refused if that is not an answer."""
@@ -192,8 +236,10 @@ class Batch(NamedTuple):
                     raise malformed("a failed call has no exception")
         for entry in [*printed, [0, stdout[:start].decode(errors="replace"), ""]] if start else printed:
             match entry:
-                case list([int(index), str(out), str(err)]) if 0 <= index < len(outcomes):
+                case list([int(index), str(out), str(err), *timings]) if 0 <= index < len(outcomes):
                     outcomes[index] = outcomes[index].with_printed(out, err)
+                    if timings:
+                        put_back(outcomes[index].value, timings[0])
                 case _:
                     raise malformed("what was printed is not text")
         for entry in rest[0] if rest and type(rest[0]) is list else ():

@@ -250,6 +250,7 @@ def main() -> None:
     set_clock(int(os.environ.get("EDGORA_TIME_MS", "0")))
     if "EDGORA_LOG_BYTES" not in os.environ:  # there is no room for them in the log
         parts.pop("prints", None)
+        parts.pop("timings", None)
     if "prints" in parts:
         part("prints")
     if not choices["caller"].keys().isdisjoint(("text", "season")):
@@ -270,7 +271,7 @@ def main() -> None:
 def answer(call: Any, item: bytes) -> Answer:
     data: Any = ()
     printed: Any = ()
-    status = None
+    status, timings = None, ""
     try:
         if isinstance(call, BaseException):
             raise call
@@ -288,6 +289,8 @@ def answer(call: Any, item: bytes) -> Answer:
                 watcher.is_listening = False
         if type(value) is int and value.bit_length() < 64:
             text = str(value)
+        elif "timings" in parts:
+            text, timings = part("timings").encode_apart(value, lambda each: to_json(part("values").whole(each)))
         else:
             text = to_json(value if type(value) in PLAIN else part("values").whole(value))
     except BaseException as error:
@@ -300,8 +303,8 @@ def answer(call: Any, item: bytes) -> Answer:
     if blobs:
         data, size = blobs.copy(), size + sum(map(len, blobs))
         blobs.clear()
-    if out.tell() or err.tell():
-        printed = [stream.getvalue().decode(errors="replace") for stream in (out, err)]
+    if out.tell() or err.tell() or timings:
+        printed = [stream.getvalue().decode(errors="replace") for stream in (out, err)] + [timings] * bool(timings)
         size += 0 if "prints" in parts else len(to_json(printed))
         for stream in (out, err):
             stream.copied = stream.truncate(stream.seek(0))

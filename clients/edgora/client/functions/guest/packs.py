@@ -1,5 +1,6 @@
 """Makes the calls of a task that has several, each as if it were alone, and stops before a limit would lose them all."""
 
+import itertools
 import os
 import time
 from contextlib import suppress
@@ -13,7 +14,9 @@ class Pack:
     def __init__(self, stop_ns: int, stop_bytes: int) -> None:
         self._stop_ns, self._stop_bytes = stop_ns, stop_bytes
         self._max_stride = 1 if "science" in parts else 16
-        self._began_ns = self._read_ns = time.monotonic_ns()
+        # The servers of a native run that is to repeat must all stop at the same call, so their clock counts its readings.
+        self._now_ns = itertools.count().__next__ if os.getenv("EDGORA_REPEATABLE") == "1" else time.monotonic_ns
+        self._began_ns = self._read_ns = self._now_ns()
         self._next_reading = self._stride = 1
         self._step_ns = 0
         """How long the latest call took, if the clock was read before and after it."""
@@ -25,7 +28,7 @@ class Pack:
     def run(self, items: list[bytes], *, writes: bool) -> None:
         """`writes` says that the code assigns into its variables, so that all of them are compared after each call."""
         load_function()
-        state, answers, size = part("states").State(loaded, time.monotonic_ns), self._answers, 0
+        state, answers, size = part("states").State(loaded, self._now_ns), self._answers, 0
         while True:
             if "science" in parts:
                 self._mark(len(answers))
@@ -71,7 +74,7 @@ class Pack:
         """The sandbox's clock is read only now and then, because that costs more than a small call."""
         if not self._stop_ns:
             return False
-        now_ns = time.monotonic_ns()
+        now_ns = self._now_ns()
         step_ns, self._read_ns = now_ns - self._read_ns, now_ns
         self._step_ns = step_ns * (self._stride == 1)
         self._stride = min(2 * self._stride, self._max_stride) if step_ns < self._stop_ns >> 8 else 1

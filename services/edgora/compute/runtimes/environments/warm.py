@@ -16,7 +16,7 @@ from edgora.compute.runtimes.environments.guest import confinement, pools
 from edgora.compute.runtimes.environments.messages import memory_file, tail_of
 from edgora.wire.errors import Unavailable
 
-_REVISION: Final = 4
+_REVISION: Final = 5
 """Raise it with any change to the output of a run. Servers of two releases are then in two classes."""
 _START: Final = (
     "import site, sys; site.setquit(); guest = sys.modules['_edgora'] = type(sys)('_edgora'); "

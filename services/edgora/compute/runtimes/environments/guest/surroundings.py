@@ -62,8 +62,8 @@ def prepare() -> None:
     vars(os)["cpu_count"] = lambda: 1
 
 
-def enter(readable: Iterable[str], seed: bytes | None, start_ms: int) -> None:
-    """Begin a task. With a seed, it is to give the same on every server."""
+def enter(readable: Iterable[str], seed: bytes | None, start_ms: int, *, measures: bool) -> None:
+    """Begin a task. With a seed, it is to give the same on every server, apart from durations if it `measures` them."""
     outside = tuple(f"{path}/" for path in (*readable, os.getcwd(), "/proc", os.devnull))
     _replacements.update(dict.fromkeys(_WITH_A_PATH.split(), partial(_in_root, outside, 1)))
     _replacements.update(dict.fromkeys(("rename", "replace"), partial(_in_root, outside, 2)))
@@ -71,7 +71,7 @@ def enter(readable: Iterable[str], seed: bytes | None, start_ms: int) -> None:
     vars(sys.modules["tempfile"])["tempdir"] = os.environ["TMPDIR"] = os.path.join(ROOT, "tmp")
     os.environ["MPLCONFIGDIR"] = os.path.join(ROOT, "tmp")
     if seed is not None:
-        _repeat_clocks(start_ms)
+        _repeat_clocks(start_ms, measures=measures)
         _repeat_chance(seed)
         _repeat_process_id()
     # Or each child would go on from the state of the warm process.
@@ -145,8 +145,8 @@ def _library() -> str | None:
     return package if frame.f_code.co_filename.startswith(_LIBRARY_FILES) or package in _ARCHIVERS else None
 
 
-def _repeat_clocks(start_ms: int) -> None:
-    """Libraries put durations into their results, so their clocks count readings. The task's own must not be fooled.
+def _repeat_clocks(start_ms: int, *, measures: bool) -> None:
+    """Give a clock that counts its readings to what dates a file, and to all libraries unless the task `measures`.
 
     Each library counts for itself in each thread, because the order in which threads run does not repeat.
     """
@@ -157,8 +157,8 @@ def _repeat_clocks(start_ms: int) -> None:
         vars(ticks)[library] = passed
         return passed
 
-    def read(is_date: bool, in_seconds: bool, original: Callable[[], float]) -> float:
-        if (library := _library()) is not None:
+    def read(is_date: bool, in_seconds: bool, original: Callable[[], float], *, for_calendar: bool = False) -> float:
+        if (library := _library()) is not None and (not measures or for_calendar or library in _ARCHIVERS):
             passed = advance(library, 1) + is_date * (start_ms * _TICKS_PER_S // 1000)
             return passed / _TICKS_PER_S if in_seconds else passed * 10**9 // _TICKS_PER_S
         if not is_date:
@@ -172,7 +172,7 @@ def _repeat_clocks(start_ms: int) -> None:
             advance(library, round(seconds * _TICKS_PER_S))
 
     def split(original: Callable[[float], object], seconds: float | None = None) -> object:
-        return original(time.time() if seconds is None else seconds)
+        return original(read(True, True, time.time, for_calendar=True) if seconds is None else seconds)
 
     def stat(in_root: Any, /, *arguments: Any, **options: Any) -> Any:
         found = in_root(*arguments, **options)

@@ -32,7 +32,8 @@ def run(readable: list[str], cores: int) -> int:
     start_ms = int(os.environ.pop("EDGORA_TIME_MS", _YEAR_2000_MS))
     if os.environ.pop("EDGORA_LOG_APART", None):
         os.environ["EDGORA_LOG_BYTES"] = str(LOG_BYTES)
-    surroundings.enter(readable, bytes.fromhex(seed) or None, start_ms)
+    measures = bool(os.environ.pop("EDGORA_REAL_DURATIONS", None))
+    surroundings.enter(readable, bytes.fromhex(seed) or None, start_ms, measures=measures)
     stdin = _Calls() if is_resident else io.FileIO(0, closefd=False)
     sys.stdin = io.TextIOWrapper(io.BufferedReader(stdin), "utf-8")
     sys.path[:0] = [f"{ROOT}/{folder.lstrip('/')}" for folder in os.environ.get("PYTHONPATH", "").split(":") if folder]
