@@ -15,7 +15,7 @@ class Mutant(NamedTuple):
 
 MUTANTS = {
     "an auditor's proof of its run is ignored": Mutant(
-        Edit("edgora.market.audits.verdicts", " and run_key == execution.state.run_proofs[task.offer_id].address", ""),
+        Edit("edgora.market.audits.filings", " and run_key == execution.state.run_proofs[task.offer_id].address", ""),
         "honest/audit:copied",
         "gain",
     ),
@@ -47,9 +47,9 @@ MUTANTS = {
         "pay",
     ),
     "a ban keeps all users' tasks from a server": Mutant(
-        Edit("edgora.market.model.execution", "() if self.rules.contained_failures else ", ""),
+        Edit("edgora.market.model.state", "return ue + source.to_bytes(2)", "return source.to_bytes(2)"),
         "honest-shared/neighbour:unrunnable",
-        "turn",
+        "ban",
     ),
     "sampled audits are not paid": Mutant(
         Edit("edgora.market.audits.verdicts", "audit_pay.book_debt(execution, task, auditors)", "pass"),

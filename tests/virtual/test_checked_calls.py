@@ -10,6 +10,7 @@ import pytest
 from wasmtime import wat2wasm
 
 from edgora import Program
+from support.plugins.sizes import covering, sized
 from virtual.distant import USUAL_ASKS, Distant, now_s
 from virtual.test_nearest_node import in_virtual_time
 
@@ -55,6 +56,30 @@ async def test_a_long_run_is_waited_for_once():
             times.append(now_s() - began_s)
             assert len(set(result.check().servers)) == 2
         assert statistics.median(times[2:]) <= 10.75
+
+
+@pytest.mark.parametrize(("server", "fault"), covering([SOURCE, 3, *sized([], [0, 2])], ["false", "slow", "silent"]))
+@pytest.mark.slow
+@in_virtual_time
+async def test_a_server_that_keeps_a_user_waiting_loses_its_work_from_the_third_call_on(server, fault):
+    async with user_of(asks=USUAL_ASKS) as (platform, user):
+
+        async def seconds(number):
+            began_s = now_s()
+            (await user.run(Program(EMPTY, b"%d" % number, fuel_limit=16 * 10**10))).check()
+            return now_s() - began_s
+
+        async def run(job, honest=platform.runners[server].run):
+            await asyncio.sleep({"false": 0, "slow": 20, "silent": 10**5}[fault])
+            result = await honest(job)
+            return dataclasses.replace(result, output=result.output + b"!" * (fault == "false"))
+
+        *_, healthy_s = [await seconds(number) for number, platform.run_s in enumerate([0, 0, 10])]
+        platform.runners[server].run = run
+        times = [await seconds(number) for number in range(3, 9)]
+        assert max(times[:2]) > 1.5 * healthy_s or server not in {SOURCE, 3}
+        assert statistics.mean(times[2:]) <= 1.1 * healthy_s
+        assert not any(each.disputed for each in platform.ledger.market.servers() if each.id != server)
 
 
 @pytest.mark.parametrize("liar", range(4))

@@ -453,6 +453,7 @@ class Market(MarketView):
         for pair in state.bans.ordered():
             if state.bans[pair].until_ms <= self.execution.now_ms:
                 state.delete_ban(pair)
+        state.delete_setbacks(self.execution.now_ms)
 
     def _on_timeout(self, task: Task) -> None:
         execution, offer = self.execution, task.offer

@@ -12,6 +12,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
 from edgora.market.tasks import soonest
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.bans import banned
 from edgora.market.tasks.standing import excused_ms, most_excused_ms, why_last
 from edgora.wire.market.events import Choice, RoundClosed
 from edgora.wire.market.short_calls import NEAR_DESIRED_MS
@@ -103,8 +104,8 @@ class _Round:
                 return "SLOW_ADVERT"
         if offer.is_channel:
             return "NOT_NEAREST"
-        if offer.ue in execution.state.ban_causes(offer.source, seller.id):
-            return "BANNED"
+        if cause := banned(execution, offer).get(seller.id):
+            return "BANNED" if cause == "FAILED" else f"BANNED_{cause}"
         if seller.id != offer.source and is_unreached(execution, seller.id):
             return "UNREACHED"
         weight = rules.pair_weight(seen, seller)

@@ -155,6 +155,8 @@ CAUSE_SENTENCES = {
     "LACKS_RUNTIME": "it does not offer the task's runtime",
     "TOO_LARGE": "the task is beyond its limits",
     "BANNED": "it has lately failed a task that came from the same source",
+    "BANNED_DIFFERED": "its result for an earlier task of this user has lately differed from that of the others",
+    "BANNED_SLOW": "it has lately taken far longer than another server for two tasks of this user",
     "LAST_LATE": _CAME_LAST + "it was late",
     "LAST_ABSENT": _CAME_LAST + "the validators missed it",
     "LAST_LOST_AUDIT": _CAME_LAST + "it lost an audit",

@@ -181,6 +181,8 @@ class RuleSet:
 
     compared_prints: bool = False
     """A server that repeats a native task may file the digests of what it printed, for the user to compare."""
+    user_bans: bool = False
+    """Bans and late checkers are kept for each user. A server that differs or is far slower than another gets a ban."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -348,8 +350,10 @@ _ELEVENTH = replace(
 )
 _TWELFTH = replace(
     _ELEVENTH,
-    changes="Users can compare what a native function has printed on each of its servers.",
+    changes="Users can compare what a native function has printed on each of its servers. "
+    "A server that keeps a user waiting, by a false check or a slow run, comes last for that user at that source.",
     compared_prints=True,
+    user_bans=True,
 )
 _IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH, _TWELFTH
 _RULES = dict(enumerate(_IN_ORDER, start=1))

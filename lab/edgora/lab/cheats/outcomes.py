@@ -11,10 +11,12 @@ from edgora.lab.cheats.program import FUEL_LIMIT
 from edgora.lab.cheats.scenes import SERVERS, Scene
 from edgora.lab.cheats.script import Deviation, Script, ServedPack
 from edgora.market.tasks import debts
+from edgora.market.tasks.bans import CAUSES, banned
+from edgora.market.tasks.checkers import late_ranks
 from edgora.wire.chain.settlement import BURN, decode_payload, line_amount, split
 from edgora.wire.encoding.codec import from_u96
 from edgora.wire.market import events
-from edgora.wire.market.transactions import OfferFlag, Reason, ResultCode, TaskState
+from edgora.wire.market.transactions import Offer, OfferFlag, Reason, ResultCode, TaskState
 from edgora.wire.units import Wei
 
 
@@ -87,6 +89,10 @@ class Outcome:
     """The blocks that a market executed differently if it was restored from a snapshot just before."""
     forbidden_readers: frozenset[int] = frozenset()
     """The servers outside the user's limit that can decrypt an input, and so its files and its result."""
+    setbacks: set[tuple[int, int, str]] = field(default_factory=set)
+    """The source, the server and the cause of whatever has put a server behind the others for the user, also as a checker."""
+    ran_for_user: set[tuple[int, int]] = field(default_factory=set)
+    """The source and the server of each run and check of the user's tasks."""
     filed_ahead: bool = False
     """Whether a result was filed before the ledger had its task."""
     signed_copies: list[tuple[int, bytes, bytes]] = field(default_factory=list)
@@ -113,6 +119,8 @@ class Observer:
     def __init__(self, script: Script, scene: Scene) -> None:
         self._script, self._scene, self._platform = script, scene, script.platform
         self.outcome = Outcome()
+        self._offer: Offer | None = None
+        """That of the user's latest task."""
         self._open_since: dict[bytes, int] = {}
         self._sampled, self._paid = set[bytes](), set[bytes]()
         self._owed = Counter[int]()
@@ -134,10 +142,26 @@ class Observer:
                 self._see_audit(event)
             elif isinstance(event, events.TaskAssigned):
                 self.outcome.was_crowded = True
+        self._see_setbacks()
         owed = self._repaid + self._debts()[1]
         if any(isinstance(event, events.Verdict) and self._script.is_about_user(event) for event in told):
             self.outcome.audit_pay.update(owed - self._owed)
         self._owed = owed
+
+    def _see_setbacks(self) -> None:
+        """Ask as the allocation would for a next task, so that it does not matter how the ledger keeps them."""
+        execution = self._platform.ledger.market.execution
+        for offer_id in self._script.positions.keys() & execution.state.assigned:
+            task = execution.state.tasks[offer_id]
+            servers = task.executor, *(checker.server for checker in execution.state.checkers_of(offer_id))
+            self.outcome.ran_for_user |= {(task.offer.source, server) for server in servers if server is not None}
+        if self._offer is not None:
+            source, late = self._offer.source, late_ranks(execution, self._offer)
+            causes = {
+                server: "LATE" if weight == CAUSES["LATE"] else "SLOW_ONCE" for server, (weight, _) in late.items()
+            }
+            causes |= banned(execution, self._offer)
+            self.outcome.setbacks |= {(source, server, cause) for server, cause in causes.items()}
 
     def _see_wait(self, event: object) -> None:
         now_ms = self._platform.ledger.market.now_ms
@@ -154,7 +178,7 @@ class Observer:
             case events.TaskOpened(offer=offer):
                 worth = offer.cost(FUEL_LIMIT if offer.is_channel else offer.fuel_limit)
                 outcome.signed_less |= worth < outcome.worth
-                outcome.worth = max(outcome.worth, worth)
+                outcome.worth, self._offer = max(outcome.worth, worth), offer
                 self._script.positions[event.offer_id] = self._script.position
             case events.TaskAssigned(executor=executor):
                 outcome.executors.append(executor)

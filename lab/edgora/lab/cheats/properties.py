@@ -5,6 +5,7 @@ gain    On average over the draws, no deviation gains the faulty more than hones
 user    No user that keeps to the rules pays more than it signed, twice, or for nothing. A verified result is right.
 turn    Users that hold room and pay little keep no other user waiting for more than ten seconds.
 pay     Unless an accident happens, an honest server is paid for the packs that it has served, and is never late.
+ban     An honest server comes last for an honest user only by a task of that user, and not by a liar other than its source.
 audit   A sampled audit earns more than it costs.
 copy    Where sources work ahead, an honest holder keeps the copy that it has signed for a paid result.
 ahead   No node delivers the result of a task that is never ordered. It takes little of a source's time or a holder's disk.
@@ -116,6 +117,12 @@ def violations(scene: Scene, case: Case, outcome: Outcome) -> Iterator[tuple[str
     is_faulty_user = any(STEPS[step].actor is Actor.FAULTY_USER for step, _ in case if step != NEIGHBOUR.name)
     if not is_faulty_user and (wrong := _wrong_to_user(scene, case, outcome)):
         yield "user", wrong
+    is_undisturbed = not is_faulty_user and case == _without(case, Actor.ACCIDENT)
+    for source, server, cause in sorted(outcome.setbacks):
+        if server not in FAULTY and (source, server) not in outcome.ran_for_user and cause != "DIFFERED":
+            yield "ban", f"honest server {server} is {cause} for a user whose task it never had"
+        elif server not in FAULTY and source not in FAULTY and is_undisturbed and cause != "LATE":
+            yield "ban", f"honest server {server} has the ban {cause} for an honest user at an honest source"
 
 
 def _price_of_run(outcome: Outcome) -> float:

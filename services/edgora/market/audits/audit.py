@@ -40,11 +40,11 @@ from edgora.market.audits import confirmations, slow_runs
 from edgora.market.audits.auditors import draw_auditors, hash_to_int, is_beyond_fines, may_have_a_friend, witness_of
 from edgora.market.audits.verdicts import close_auditors, evaluate_filings, file_audit, run_out_of_time
 from edgora.market.model.costs import auditable
-from edgora.market.model.execution import BAN_MS, Execution
+from edgora.market.model.execution import Execution
 from edgora.market.model.records import LAST_DRAW, Audit, DisputeRecord, Filing, Result, RunProof, Server, Task
 from edgora.market.model.rules import BASIS_POINTS
 from edgora.market.payments import stakes
-from edgora.market.tasks import audit_pay, checks, debts, lifecycle, standing, standstills
+from edgora.market.tasks import audit_pay, bans, checks, debts, lifecycle, standing, standstills
 from edgora.market.tasks.checks import ExecutorFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
@@ -175,10 +175,8 @@ def _handle_unpaid_code(execution: Execution, task: Task, executor: int, code: R
         lifecycle.count_late(execution, task, executor, "WALL")
     elif reason == "UNAVAILABLE" and task.offer.is_channel and executor == task.offer.source:
         pass  # a ban would keep it from its own users
-    elif reason == "UNAVAILABLE":  # the executor could not fetch the input, and gets no tasks from this source
-        execution.state.put_ban(task.offer.source, executor, execution.now_ms + BAN_MS)
-        if execution.rules.contained_failures:  # a module that no server can run causes this too, at no cost
-            execution.state.add_ban_cause(task.offer.source, executor, task.offer.ue)
+    elif reason == "UNAVAILABLE":  # the executor could not fetch the input, or no server can run the module
+        bans.note(execution, task, executor, "FAILED")
     elif code in _BAD_TASK_CODES and execution.now_ms > task.offer.deadline_ms:
         lifecycle.free_room(execution, executor, task.weight)
         late_by_ms = execution.now_ms - task.offer.deadline_ms

@@ -10,9 +10,10 @@ elsewhere. Hence the first filing of a checker is never held against it, even if
 from msgspec.structs import replace
 
 from edgora.market.audits import slow_runs
-from edgora.market.audits.verdicts import agrees_with_executor, close_auditors, evaluate_filings
+from edgora.market.audits.filings import agrees_with_executor
+from edgora.market.audits.verdicts import close_auditors, evaluate_filings
 from edgora.market.model.execution import Execution
-from edgora.market.model.records import Auditor, Confirmation, Task
+from edgora.market.model.records import Auditor, Confirmation, Task, TimedCheckers
 from edgora.market.tasks import lifecycle
 from edgora.market.tasks.checks import CheckerFiling
 from edgora.market.tasks.late_checkers import note_wait
@@ -42,6 +43,9 @@ def file_confirmation(execution: Execution, given: CheckerFiling) -> None:
     filed = replace(checker, weight=0, confirmation=confirmation)
     checkers = execution.state.checkers[task.offer_id]
     named = tuple(filed if each == checker else each for each in checkers.named)
+    if execution.rules.user_bans:
+        filed_ms = dict(checkers.filed_ms if isinstance(checkers, TimedCheckers) else ())
+        checkers = TimedCheckers(named, tuple((filed_ms | {checker.server: execution.now_ms}).items()))
     execution.state.checkers.put(task.offer_id, replace(checkers, named=named))
     if checker.is_current:
         note_wait(execution, task, checker.server)

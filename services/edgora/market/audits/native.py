@@ -18,6 +18,7 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from edgora.market.audits import waits
 from edgora.market.audits.auditors import draw_auditors, eligible_auditors
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import LAST_DRAW, Task, with_run
@@ -55,7 +56,10 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
     task = _dismiss_auditors(execution, task)
     if awaits_timing and _may_be_timed_later(execution, task):
         draw_auditors(execution, task, LAST_DRAW, seed=keccak(audit.seed + execution.block_hash), witness=None)
-    elif executor in agreeing:
+        return
+    if agreeing:
+        waits.judge(execution, task, runs[agreeing[0]], [server for server in runs if server not in agreeing])
+    if executor in agreeing:
         code, digest, fuel = result.filing.code, result.filing.result_digest, result.filing.fuel_used
         execution.emit(events.Verdict(task.offer_id, True, code, digest, fuel, tuple(agreeing), (), ()))
         _pay(execution, task, agreeing, charge)

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from edgora.market.audits import native, slow_runs
+from edgora.market.audits import native, slow_runs, waits
 from edgora.market.audits.auditors import draw_auditors, let_stand, may_stand
+from edgora.market.audits.filings import comparable_digest
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import LAST_DRAW, Audit, Filing, Task, with_run
 from edgora.market.payments import stakes
@@ -18,26 +19,15 @@ from edgora.market.tasks import audit_pay, debts, lifecycle
 from edgora.market.tasks.checks import AuditFiling
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.market import events
-from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState, audit_digest
-
-
-def agrees_with_executor(execution: Execution, task: Task, digest: bytes, run_key: bytes) -> bool:
-    """Whether another server's digest and run key are the executor's. Only running the task yields that key."""
-    assert task.result is not None
-    expected_digest = audit_digest(task.result.filing.result_digest, task.result.cipher_digest or b"")
-    return digest == expected_digest and run_key == execution.state.run_proofs[task.offer_id].address
+from edgora.wire.market.transactions import STOPPED_CODES, Reason, ResultCode, TaskState
 
 
 def file_audit(execution: Execution, given: AuditFiling) -> None:
     """Execute an auditor's RESULT_HASH. `given` is the filing as `checks.result` accepted it."""
     task, payload, auditor = given.task, given.filing, given.auditor
-    result = task.result
-    assert result is not None
     digest = payload.result_digest
     if given.run_key is not None:
-        agrees = agrees_with_executor(execution, task, digest, given.run_key)
-        # Store the executor's digest for an agreeing filing, so that comparing `Filing`s is enough from here on.
-        digest = result.filing.result_digest if agrees else keccak(digest + given.run_key)
+        digest = comparable_digest(execution, task, digest, given.run_key)
     filing = Filing(payload.code, digest, payload.fuel_used)
     execution.emit(events.AuditFiled(task.offer_id, auditor.server, payload.code, digest, payload.fuel_used))
     task = slow_runs.with_timing(execution, task, auditor.server, given.spent)
@@ -293,6 +283,7 @@ def _apply_verdict(
     ):
         # A quick auditor ends where a slow one is stopped.
         against = [server for server in against if server == executor]
+    waits.judge(execution, task, filing)
     task = _release_auditors(execution, task)
     auditors = sorted(server for server in agreeing if server != executor)
     penalties = [part for server in sorted(against) for part in stakes.split_fine(execution, task, server, auditors)]

@@ -138,6 +138,22 @@ class Ban(_Record, frozen=True):
     until_ms: U48
 
 
+class Setback(_Record, frozen=True):
+    """How a server has kept one UE waiting at one source."""
+
+    server: U16
+    cause: str
+    """One of `bans.CAUSES`."""
+    at_ms: U48
+    until_ms: U48
+
+
+class Setbacks(_Record, frozen=True):
+    """Since version 12, in place of `Ban`, `BanCauses` and `LateCheckers`. No other UE can prolong or displace them."""
+
+    noted: tuple[Setback, ...] = ()
+
+
 # ---- money -----------------------------------------------------------------------------------------------------------
 
 
@@ -282,6 +298,13 @@ class Checkers(_Record, frozen=True):
     """The servers that run a verified task beside its executor."""
 
     named: tuple[Checker, ...]
+
+
+class TimedCheckers(Checkers, frozen=True):
+    """Since version 12, once one of them has filed."""
+
+    filed_ms: tuple[tuple[U16, U48], ...]
+    """Pairs of (server id, when it filed)."""
 
 
 class LateCheckers(_Record, frozen=True):

@@ -16,7 +16,8 @@ The tables by letter, with the record's key in parentheses (`records` and `work_
     D sample (offer id)    O debts for audits (id)    R repayment (offer id)
     V permit (subject)    W endorsement (id)    L vote for a preference (id)    M preference
     H standing (id)    N standing of unproven strangers    F first pay (id)    T turn (ue)    Q sweep
-    E end    C recent fines (id)    Z restart    I start of the caller's time
+    E end    C recent fines (id)    Z restart    I start of the caller's time    K checkers (offer id)
+    Y setbacks (ue, source)
 
 An id is a server's. An order is a number from `next_order`. A fact is an event of the contract, and its place is its
 position in the chain's log.
@@ -24,7 +25,7 @@ position in the chain's log.
 
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from msgspec.structs import replace
@@ -34,7 +35,7 @@ from edgora.market.model.account_queues import AccountQueues
 from edgora.market.model.tables import Table, bytes_keyed_table, int_key_codec, int_keyed_table
 from edgora.market.model.timers import Timers
 from edgora.wire.chain.facts import EndScheduled
-from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.codec import decode, either, encode
 from edgora.wire.errors import Broken
 from edgora.wire.ledger.application import Writes
 from edgora.wire.market.gas import GasReport
@@ -65,10 +66,15 @@ def _awaited_witness(task: records.Task | None) -> int | None:
 
 
 _MAX_BAN_CAUSES = 32
+_ANY_CHECKERS = either(records.Checkers, records.TimedCheckers)
 
 
 def _pair_key(pair: tuple[int, int]) -> bytes:
     return pair[0].to_bytes(2, "big") + pair[1].to_bytes(2, "big")
+
+
+def _setback_key(ue: bytes, source: int) -> bytes:
+    return ue + source.to_bytes(2)
 
 
 class State:
@@ -139,8 +145,9 @@ class State:
         self._end = bytes_keyed_table("E", EndScheduled)
         self.recent_fines = int_keyed_table("C", 2, records.RecentFines)
         self._restart = bytes_keyed_table("Z", records.Restart)
-        self.checkers = bytes_keyed_table("K", records.Checkers)
+        self.checkers: Table[bytes, records.Checkers] = bytes_keyed_table("K", _ANY_CHECKERS)
         self.late_checkers = int_keyed_table("J", 2, records.LateCheckers)
+        self._setbacks = bytes_keyed_table("Y", records.Setbacks)
         self._caller_time_start = bytes_keyed_table("I", records.CallerTimeStart)
         self._tables: tuple[Table[Any, Any], ...] = tuple(x for x in vars(self).values() if isinstance(x, Table))
         self._by_prefix = {table.prefix: table for table in self._tables}
@@ -172,6 +179,8 @@ class State:
         """The deadlines of finished tasks. A task is deleted some time after its deadline."""
         self.finals = Timers()
         """The time at which each FINAL task became FINAL."""
+        self._setback_ends = Timers()
+        """When the first setback of each UE at each source ends."""
         self.signers: dict[bytes, int] = {}
         """The server id of each signer address."""
         self.lock_ues: dict[bytes, int] = {}
@@ -413,6 +422,22 @@ class State:
             self._ban_causes.delete(_pair_key(pair))
         self.placement_dirty = True
 
+    def setbacks(self, ue: bytes, source: int) -> dict[int, records.Setback]:
+        found = self._setbacks.get(_setback_key(ue, source))
+        return {} if found is None else {each.server: each for each in found.noted}
+
+    def put_setbacks(self, ue: bytes, source: int, noted: Iterable[records.Setback]) -> None:
+        self._put_setbacks(_setback_key(ue, source), tuple(noted))
+
+    def _put_setbacks(self, key: bytes, noted: tuple[records.Setback, ...]) -> None:
+        self._setbacks.put(key, records.Setbacks(noted) if noted else None)
+        self._setback_ends.set(key, 0, min((each.until_ms for each in noted), default=None))
+
+    def delete_setbacks(self, now_ms: int) -> None:
+        """Delete those that have ended."""
+        while (key := self._setback_ends.pop_due(now_ms)) is not None:
+            self._put_setbacks(key, tuple(each for each in self._setbacks[key].noted if each.until_ms > now_ms))
+
     def put_fact(self, place: bytes, fact: records.FactRecord) -> None:
         before = self.facts.get(place)
         for old in before.attestations if before else ():
@@ -562,5 +587,7 @@ class State:
         for place in self.facts.ordered():
             for attestation in self.facts[place].attestations:
                 self.pending.setdefault(attestation.server, {})[attestation.order] = place
+        for key in self._setbacks.ordered():
+            self._setback_ends.set(key, 0, min(each.until_ms for each in self._setbacks[key].noted))
         for task in self.tasks.values():
             self._index_task(None, task)

@@ -10,6 +10,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Checker, Checkers, Server, Task
 from edgora.market.model.rules import pair_weight, room_of
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.bans import CAUSES
 from edgora.market.tasks.checks import can_audit_in_time
 from edgora.market.tasks.late_checkers import late_for
 from edgora.market.tasks.standing import is_last
@@ -22,6 +23,14 @@ def wanted_for(execution: Execution, offer: Offer) -> int:
     return execution.f if is_verified and not offer.is_channel else 0
 
 
+def late_ranks(execution: Execution, offer: Offer) -> dict[int, tuple[int, int]]:
+    """Return how much and when each server has kept this offer's user waiting. The least goes first."""
+    if not execution.rules.user_bans:
+        return {server: (1, at_ms) for server, at_ms in late_for(execution, offer.source).items()}
+    noted = execution.state.setbacks(offer.ue, offer.source).values()
+    return {each.server: (CAUSES[each.cause], each.at_ms) for each in noted}
+
+
 def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:
     """Return the checkers that a task on this executor would get now."""
     offer = task.offer
@@ -29,7 +38,7 @@ def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:
         return []
     engine, seen = execution.engines().get(offer.runtime), execution.as_open(task)
     others = [server for server in execution.live() if server.id != executor and execution.counts(server.id)]
-    late = late_for(execution, offer.source)
+    late = late_ranks(execution, offer)
     start = int.from_bytes(task.offer_id[:4], "big") % max(1, len(others))
 
     def is_able(server: Server) -> bool:
@@ -44,7 +53,7 @@ def choose(execution: Execution, task: Task, executor: int) -> list[Checker]:
         # result, which a native checker does not hold.
         saves_a_trip = (server.id == offer.source) == execution.kind_of(offer).is_repeatable
         is_dear = terms.fine_ask > offer.fine_price
-        return not terms.cores, late.get(server.id, 0), not saves_a_trip, not is_validator, is_dear
+        return not terms.cores, *late.get(server.id, (0, 0)), not saves_a_trip, not is_validator, is_dear
 
     sellers = map(execution.as_seller, sorted(filter(is_able, others[start:] + others[:start]), key=rank))
     chosen = [Checker(each.id, weight) for each in sellers if (weight := pair_weight(seen, each)) <= room_of(each)]

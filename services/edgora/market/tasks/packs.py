@@ -23,6 +23,7 @@ from edgora.market.model.execution import Execution
 from edgora.market.model.records import Task
 from edgora.market.tasks import standing, sweeps
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.bans import banned
 from edgora.market.tasks.placements import PlacementCache
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, OpenTask
@@ -154,7 +155,7 @@ def nearest_first(
 
 
 def _is_troubled(execution: Execution, pack: OpenTask, server: int) -> bool:
-    is_banned = pack.ue in execution.state.ban_causes(pack.source, server)
+    is_banned = server in banned(execution, pack)
     return is_banned or is_unreached(execution, server) or standing.is_last(execution, server)
 
 

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from edgora.market.model import rules
 from edgora.market.model.execution import Execution
 from edgora.market.tasks.absence import is_unreached
+from edgora.market.tasks.bans import banned
 from edgora.market.tasks.standing import excused_ms, is_last, most_excused_ms
 from edgora.wire.market import times
 from edgora.wire.market.short_calls import NEAR_DESIRED_MS, is_short_call
@@ -26,7 +27,7 @@ from edgora.wire.market.transactions import LiveServer, Offer, OpenTask
 _SPREAD_PERCENT, _SPREAD_MS = 150, 20
 """So much later still counts as equally soon, because alike hosts do not measure exactly the same speed."""
 _TROUBLE_FACTOR, _TROUBLE_MS = 2, 5_000
-"""What is assumed of a server that is not reached, or has just failed a task of this user from this source."""
+"""What is assumed of a server that is not reached, or has a ban for this user at this source."""
 
 
 def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[LiveServer]) -> list[OpenTask]:
@@ -38,7 +39,7 @@ def narrowed(execution: Execution, tasks: Sequence[OpenTask], sellers: Sequence[
         is_last(execution, seller.id) or is_unreached(execution, seller.id) or not execution.counts(seller.id)
         for seller in sellers
     )
-    if not (with_cores or len(execution.state.bans) or has_doubts):
+    if not (with_cores or len(execution.state.bans) or has_doubts or any(banned(execution, task) for task in tasks)):
         return list(tasks)
     loads = Loads(execution, sellers, with_cores)
     offers = (execution.state.tasks[task.offer_id].offer for task in tasks)
@@ -66,7 +67,7 @@ class Loads:
 
     def __init__(self, execution: Execution, sellers: Sequence[LiveServer], measure: Sequence[LiveServer]) -> None:
         """The others' adverts are believed as far as those of `measure` go. Without any, only faults count."""
-        self._ban_causes, self._rules = execution.state.ban_causes, execution.rules
+        self._execution, self._rules = execution, execution.rules
         self._sellers = {seller.id: seller for seller in sellers}
         self._believed = _believed(execution, sellers, measure) if measure else {}
         self._prefers_source = execution.rules.prefers_source and bool(measure)
@@ -99,9 +100,9 @@ class Loads:
         takers = self._without_slow_strangers(task, takers) or takers
         values = {seller.id: rules.pair_value(task, seller, self._sellers.get(task.source)) for seller in takers}
         ends_ms = {server: self._end_ms(task, server) if self._believed else 0 for server in values}
+        bans = banned(self._execution, task)
         for server in values:
-            is_banned = task.ue in self._ban_causes(task.source, server)
-            if is_banned or (server in self._unreached and server != task.source):
+            if server in bans or (server in self._unreached and server != task.source):
                 ends_ms[server] = _TROUBLE_FACTOR * ends_ms[server] + _TROUBLE_MS
         latest_ms = min(ends_ms.values()) * _SPREAD_PERCENT // 100 + _SPREAD_MS
         soon = sorted((s for s in takers if ends_ms[s.id] <= latest_ms), key=lambda seller: -values[seller.id])

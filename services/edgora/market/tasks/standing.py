@@ -12,9 +12,9 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from edgora.market.model.execution import BAN_MS, Execution
+from edgora.market.model.execution import Execution
 from edgora.market.model.records import FirstPay, Standing, Task
-from edgora.market.tasks import standstills
+from edgora.market.tasks import bans, standstills
 from edgora.wire.market import times
 from edgora.wire.market.transactions import LiveServer, Offer, OpenTask, Reason
 
@@ -63,8 +63,7 @@ def avoid_for_user(execution: Execution, task: Task) -> None:
     """Have the next tasks of this user and source prefer other servers, if a stranger has failed this one."""
     assert task.executor is not None
     if execution.rules.standings and not execution.counts(task.executor):
-        execution.state.put_ban(task.offer.source, task.executor, execution.now_ms + BAN_MS)
-        execution.state.add_ban_cause(task.offer.source, task.executor, task.offer.ue)
+        bans.note(execution, task, task.executor, "FAILED")
 
 
 def excused_ms(task: OpenTask | Offer, seller: LiveServer) -> int:

@@ -210,9 +210,10 @@ def test_on_a_slow_host_a_lost_audit_gains_no_reputation(version, gains):
     assert (reputation() > before, reputation() < before) == (gains, not gains)
 
 
+@pytest.mark.parametrize("version", [11, 12])
 @pytest.mark.parametrize(("late_ms", "is_last"), [(0, False), (500, True)])
-def test_a_late_checker_comes_last_for_that_source(late_ms, is_last):
-    w = Cores()
+def test_a_late_checker_comes_last(late_ms, is_last, version):
+    w = Cores(version=version)
 
     def next_checker(late_ms=0):
         w.start(flags=VERIFY)

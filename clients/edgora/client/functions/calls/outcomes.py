@@ -239,7 +239,7 @@ class Batch(NamedTuple):
                 case list([int(index), str(out), str(err), *timings]) if 0 <= index < len(outcomes):
                     outcomes[index] = outcomes[index].with_printed(out, err)
                     if timings:
-                        put_back(outcomes[index].value, timings[0])
+                        put_back(outcomes[index].value, str(timings[0]))
                 case _:
                     raise malformed("what was printed is not text")
         for entry in rest[0] if rest and type(rest[0]) is list else ():

@@ -25,7 +25,7 @@ _room = [750_000]
 
 def _places(value: object, most: int | None) -> Iterator[tuple[str, Any, str]]:
     """Yield the path, the dict or table, and the name of each field that may be a duration."""
-    pending, seen, met = deque([("", value)]), {id(value)}, 0
+    pending, seen, met = deque[tuple[str, Any]]([("", value)]), {id(value)}, 0
     while pending:
         path, holder = pending.popleft()
         kind = type(holder)
