@@ -59,8 +59,8 @@ class Worker(EchoRunner):
 class _Engine(ThreadEngine):
     """Its rounds are small, and a budget of real time would make them depend on the host."""
 
-    async def solve(self, instance, budget_ms):
-        return self._policy.decide(instance, None)
+    async def solve(self, instance, budget_ms, experience=None):
+        return self._policy.decide(instance, None, experience)
 
 
 class Clock:

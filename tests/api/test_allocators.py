@@ -10,8 +10,9 @@ is busy when three tasks arrive, so the next round holds them all:
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
-from typing import Any, NamedTuple
+from typing import Any, ClassVar, NamedTuple
 
+import numpy as np
 import pytest
 import pytest_asyncio
 from msgspec.structs import replace
@@ -43,8 +44,8 @@ class AtOnce(ThreadEngine):
     A solver reads the real clock, and on a busy machine the round's budget would cut it short.
     """
 
-    async def solve(self, instance: RoundInstance, budget_ms: int) -> Allocation | Reason:
-        return propose(instance, self._policy, 60, floor_bps=self._floor_bps)
+    async def solve(self, instance: RoundInstance, budget_ms: int, experience: Any = None) -> Allocation | Reason:
+        return propose(instance, self._policy, 60, floor_bps=self._floor_bps, experience=experience)
 
 
 @asynccontextmanager
@@ -95,6 +96,31 @@ async def get(platform: Platform, path: str, node: int = 0) -> Any:
 
 def gwei(text: str) -> int:
     return int(text) // 10**9
+
+
+class Looking:
+    """Keeps the rounds that it is shown."""
+
+    seen: ClassVar[list[Any]] = []
+
+    def propose(self, instance: Any, budget_s: float) -> Any:
+        self.seen.append(instance)
+        return instance.greedy
+
+
+async def test_a_node_tells_its_policy_what_has_ended(platform: Platform) -> None:
+    async with allocators(platform, {1: f"{__name__}:Looking"}):
+        first = await contest(platform)
+        await contest(platform)
+    ended = {task.id: task for instance in Looking.seen for task in instance.ended}
+    assert set(first.tasks) <= set(ended) & {name for instance in Looking.seen for name in instance.task_ids}
+    for task in map(ended.get, first.tasks):
+        assert (task.server, task.missed) == (0, False)
+        assert 0 <= task.run_time <= task.latency
+    last = Looking.seen[-1]
+    assert last.reputation[0] > 0
+    assert np.isfinite(last.delay[1]).all()
+    assert np.isnan(last.delay[2, 3])
 
 
 async def test_a_better_proposal_beats_greedy_and_says_by_how_much(platform: Platform) -> None:

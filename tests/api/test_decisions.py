@@ -183,7 +183,7 @@ async def test_grants_are_listed_once_a_race_has_them():
     async with Platform(work=WorkParams(pace_ms=500, prefer="baas:exact")) as platform:
 
         class Grants(AtOnce):
-            async def solve(self, instance, budget_ms):
+            async def solve(self, instance, budget_ms, experience=None):
                 return propose_grants(instance, self._policy, 1.0)
 
         engine = Grants(registry.policy("mta", "baas:exact"))

@@ -34,16 +34,17 @@ from typing import Any, Protocol
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.columns import IdealInstance, columns_of
+from edgora.allocator.columns import IdealInstance, columns_of, server_ids
 from edgora.allocator.formats.arrays import Bools, Floats, Ints
 from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
-from edgora.allocator.view import RoundView, Surroundings
+from edgora.allocator.view import Ended, RoundView, Surroundings
 from edgora.market.mining import grants
 from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal, long_seats, memory_weight
 from edgora.wire.encoding.codec import encode, to_u128
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.times import LONG_MS
 from edgora.wire.market.transactions import Allocation, OpenTask, Reason, RoundInstance, refusal_sentence
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
@@ -71,12 +72,16 @@ class LivePolicy(Protocol):
 class LiveRound(RoundView):
     """A round's instance as arrays, with n servers (index i, ordered by id) and m tasks (index j, in arrival order)."""
 
-    def __init__(self, instance: RoundInstance, survey: Survey | None = None) -> None:
-        self._survey = survey
+    def __init__(
+        self, instance: RoundInstance, survey: Survey | None = None, experience: Experience | None = None
+    ) -> None:
+        self._survey, self._experience = survey, experience
         tasks, servers = instance.tasks, instance.servers
         self.instance = instance
-        columns, self._used, index, allowed = columns_of(instance)
-        self._speed = columns.speed
+        columns, used, index, allowed = columns_of(instance)
+        self._speed, self._slot_fuel, self._rows = columns.speed, columns.slot_fuel, index
+        self.used: Ints = used
+        """The room that each server's tasks and audits take (n,)."""
         # Task arrays have shape (m,) and server arrays (n,1), so that they broadcast to (n,m).
         fuel = _row([task.fuel_limit for task in tasks])
         run_ms, weight = _ceil_div(1000 * fuel, columns.speed), np.maximum(fuel, columns.slot_fuel)
@@ -84,7 +89,7 @@ class LiveRound(RoundView):
             run_ms, weight = _with_terms(instance, run_ms, weight)
         self.weight: Ints = weight
         """The fuel that the task would take from the server's room (n,m)."""
-        self.room: Ints = columns.limit[:, 0] - self._used
+        self.room: Ints = columns.limit[:, 0] - used
         """Fuel each server can still take on (n,); negative after a loss of credit."""
         homes = [index.get(task.source, REJECTED) for task in tasks]
         self.home: Plan = np.array(homes, dtype=np.int64)
@@ -148,13 +153,68 @@ class LiveRound(RoundView):
     def work(self) -> Floats:
         return np.array([task.fuel_limit for task in self.instance.tasks], np.float64)
 
-    @property
+    @cached_property
+    def task_ids(self) -> tuple[str, ...]:
+        return tuple(f"0x{task.offer_id.hex()}" for task in self.instance.tasks)
+
+    @cached_property
+    def server_ids(self) -> Ints:
+        return np.array(server_ids(self.instance), np.int64)
+
+    @cached_property
+    def ended(self) -> tuple[Ended, ...]:
+        return tuple(
+            Ended(
+                f"0x{task.offer_id.hex()}",
+                REJECTED if task.server is None else task.server,
+                math.nan if task.fuel_used is None else float(task.fuel_used),
+                task.latency_ms / 1000,
+                math.nan if task.run_ms is None else task.run_ms / 1000,
+                task.missed,
+            )
+            for task in (self._experience.ended if self._experience else ())
+        )
+
+    @cached_property
     def queue(self) -> Floats:
-        return self._used.astype(np.float64)
+        if self._experience is None:  # an upper bound, since policies of 0.10.0 expect no NaN here
+            return self.used.astype(np.float64)
+        fuel = np.zeros(self.n)
+        for task in self._experience.running:
+            if task.server in self._rows:
+                fuel[self._rows[task.server]] += task.fuel_limit
+        return fuel
+
+    @cached_property
+    def free_in(self) -> Floats:
+        seconds = np.where(self.room >= self._slot_fuel[:, 0], 0.0, np.nan)
+        for task in self._experience.running if self._experience else ():
+            if (i := self._rows.get(task.server)) is not None:
+                seconds[i] = np.fmin(seconds[i], max(0, task.due_ms - self.instance.now_ms) / 1000)
+        return seconds
+
+    @cached_property
+    def reputation(self) -> Floats:
+        scores = super().reputation
+        for server, desired_ms, actual_ms in self._experience.reputations if self._experience else ():
+            if actual_ms and server in self._rows:
+                scores[self._rows[server]] = desired_ms / actual_ms
+        return scores
+
+    @cached_property
+    def delay(self) -> Floats:
+        seconds = super().delay
+        for one, other, delay_us in self._experience.delays if self._experience else ():
+            i, k = self._rows.get(one), self._rows.get(other)
+            if i is not None and k is not None and math.isnan(seconds[i, k]):
+                seconds[i, k] = seconds[k, i] = delay_us / 1e6
+        return seconds
 
     @cached_property
     def surroundings(self) -> Surroundings:
-        return super().surroundings if self._survey is None else self._survey(self.instance)
+        if self._survey is None:
+            return Surroundings.unknown(self.n, self.m, self.instance.now_ms / 1000)
+        return self._survey(self.instance)
 
     @cached_property
     def digest(self) -> Digest:
@@ -216,7 +276,12 @@ class LiveRound(RoundView):
 
 
 def propose(
-    instance: RoundInstance, policy: LivePolicy, budget_s: float, *, floor_bps: int = 10_000
+    instance: RoundInstance,
+    policy: LivePolicy,
+    budget_s: float,
+    *,
+    floor_bps: int = 10_000,
+    experience: Experience | None = None,
 ) -> Allocation | Reason:
     """Return the policy's proposal for a round, or the reason why there is none.
 
@@ -227,7 +292,7 @@ def propose(
     if len(policy.name.encode()) > MAX_POLICY_OCTETS:
         return Reason("FAILED", f"{policy.name}: name over {MAX_POLICY_OCTETS} bytes", (instance.round,))
     try:
-        live = LiveRound(instance)
+        live = LiveRound(instance, experience=experience)
         if not live.wanted.any():
             return Reason("EMPTY", policy.name, (instance.round, len(instance.tasks), len(instance.servers)))
         greedy_started = time.monotonic()

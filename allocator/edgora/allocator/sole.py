@@ -21,6 +21,7 @@ from edgora.allocator.registry import PolicyError
 from edgora.allocator.solvers import Search
 from edgora.allocator.table import REJECTED, Plan, Weights, fill_greedily
 from edgora.wire.errors import EdgoraError
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
 _THINKING_SHARE = 0.7
@@ -46,13 +47,15 @@ class SolePolicy:
         self._clock = clock
         self._runner = policy_runner(name, seed, settings or {})
 
-    def decide(self, instance: RoundInstance, budget_s: float | None) -> Allocation:
+    def decide(
+        self, instance: RoundInstance, budget_s: float | None, experience: Experience | None = None
+    ) -> Allocation:
         """Return the policy's proposal, which may be empty. With a budget of None, a solver runs to its own end.
 
         Raises PolicyError if the policy raises, or answers what the market would refuse. The detail has the traceback.
         """
         started = self._clock()
-        live = LiveRound(instance, self.survey)
+        live = LiveRound(instance, self.survey, experience)
         table = live.table
         room, feasible = table.room.copy(), table.feasible.copy()  # a policy may write to its own
         # With one seed for all rounds, `random` would send the first task of every round to the same server.

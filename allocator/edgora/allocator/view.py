@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from edgora.allocator.formats.arrays import Floats
+from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.allocator.table import Table
 
 
@@ -27,10 +27,27 @@ class Surroundings(NamedTuple):
     """(n,) the delays and the queue of each server's link. A task that is forwarded meets those of both ends."""
     copies_results: bool = True
     """Whether a server sends every output to others, even that of a task which it got from its own phone."""
+    delay_s: Floats | None = None
+    """(n,) each server's share of the delay to any other."""
 
     @classmethod
-    def unknown(cls, n: int, m: int) -> "Surroundings":
-        return cls(0.0, np.full((n, 2), np.nan), np.full((m, 2), np.nan), np.full(m, np.nan), np.full(n, np.nan))
+    def unknown(cls, n: int, m: int, now: float = 0.0) -> "Surroundings":
+        return cls(now, np.full((n, 2), np.nan), np.full((m, 2), np.nan), np.full(m, np.nan), np.full(n, np.nan))
+
+
+class Ended(NamedTuple):
+    """A task that has ended. Its times are the platform's, and leave out the radio."""
+
+    id: str
+    server: int
+    """One of `server_ids`, or -1 if the task ended without a server."""
+    work: float
+    """The fuel that it used; NaN unless a run came to its end."""
+    latency: float
+    """From its arrival at the platform until its result was done, or until it was given up."""
+    run_time: float
+    """The same from its assignment, so it is what `time` has predicted. NaN without a server, and for a channel."""
+    missed: bool
 
 
 class RoundView(ABC):
@@ -63,6 +80,33 @@ class RoundView(ABC):
     @property
     def queue(self) -> Floats:
         return np.zeros(self.n)
+
+    @property
+    def free_in(self) -> Floats:
+        return np.zeros(self.n)
+
+    @property
+    def task_ids(self) -> tuple[str, ...]:
+        return tuple(map(str, range(self.m)))
+
+    @property
+    def server_ids(self) -> Ints:
+        return np.arange(self.n)
+
+    @property
+    def ended(self) -> tuple[Ended, ...]:
+        return ()
+
+    @property
+    def reputation(self) -> Floats:
+        return np.full(self.n, np.nan)
+
+    @property
+    def delay(self) -> Floats:
+        own_s = self.surroundings.delay_s
+        seconds = np.full((self.n, self.n), np.nan) if own_s is None else np.add.outer(own_s, own_s)
+        np.fill_diagonal(seconds, 0.0)
+        return seconds
 
     @property
     def energy(self) -> Floats:

@@ -90,8 +90,10 @@ class Accounts:
     def surroundings(self, at_ms: float, servers: Sequence[int], ues: Sequence[int]) -> Surroundings:
         """Return the surroundings of a round with these servers, whose tasks come from these phones."""
         positions, delay_ms, joules_per_fuel = self._site_columns
+        is_market = self._scenario.platform == "market"
         rows = slice(len(servers)) if servers == range(len(servers)) else np.array(servers, np.int64)
-        link_ms = delay_ms + np.maximum(np.frombuffer(self.uplinks.free_ms(len(delay_ms))) - at_ms, 0.0)
+        link_ms = 2 * (_MARKET_ROUND_TRIPS if is_market else 1) * delay_ms
+        link_ms += np.maximum(np.frombuffer(self.uplinks.free_ms(len(delay_ms))) - at_ms, 0.0)
         return Surroundings(
             now=at_ms / 1000,
             server_position=positions[rows].copy(),
@@ -99,17 +101,17 @@ class Accounts:
             battery=np.array([self.batteries.share(ue, at_ms) for ue in ues]),
             joules_per_fuel=joules_per_fuel[rows].copy(),
             link_s=link_ms[rows] / 1000,
-            copies_results=self._scenario.platform == "market",
+            copies_results=is_market,
+            delay_s=delay_ms[rows] / 1000,
         )
 
     @cached_property
     def _site_columns(self) -> tuple[Floats, Floats, Floats]:
-        """Each server's position, the ms that its delay adds to a forwarded task, and its joules for one fuel."""
-        sites, is_market = self._city.sites, self._scenario.platform == "market"
-        trips = (_MARKET_ROUND_TRIPS if is_market else 1) * self._scenario.enforce
+        """Each server's position, its delay in ms, and its joules for one fuel."""
+        sites = self._city.sites
         return (
             np.array([(site.x_m, site.y_m) for site in sites]),
-            np.array([2 * trips * site.delay_ms for site in sites], np.float64),
+            np.array([self._scenario.enforce * site.delay_ms for site in sites], np.float64),
             np.array([self._compute_j(server, 1.0, None) for server in range(len(sites))]),
         )
 

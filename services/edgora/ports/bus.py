@@ -149,6 +149,11 @@ def rounds_topic(node: int) -> str:
     return f"node.{node}.rounds"
 
 
+def experience_topic(node: int) -> str:
+    """The topic on which a node publishes an `Experience` before each round. Allocators of 0.10.0 do not read it."""
+    return f"node.{node}.experience"
+
+
 def answers_topic(node: int) -> str:
     """The topic on which a node's policies answer."""
     return f"node.{node}.answers"

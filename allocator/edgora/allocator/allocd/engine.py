@@ -27,6 +27,7 @@ from edgora.foundation.stopping import cancel_and_wait
 from edgora.foundation.timeouts import shielded
 from edgora.wire import rest
 from edgora.wire.errors import EdgoraError, Refused, Unavailable
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.transactions import Allocation, LiveServer, OpenTask, Reason, RoundInstance
 from edgora.wire.market.work import GrantsInstance, GrantsPayload
 
@@ -62,7 +63,7 @@ class Engine(Protocol):
         """Return how long the engine has been busy, or None if it is free. Call `solve` only when it is free."""
         ...
 
-    async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
+    async def solve(self, instance: Round, budget_ms: int, experience: Experience | None = None) -> PolicyAnswer:
         """Return the policy's plan for a round, its grants for a work round, or the reason why there is no result.
 
         The call may be cancelled. Raises Unavailable if the computation was lost, and PolicyError if a `SolePolicy`
@@ -73,15 +74,17 @@ class Engine(Protocol):
     async def close(self) -> None: ...
 
 
-def _answer(policy: LivePolicy | SolePolicy, instance: Round, budget_ms: int, floor_bps: int) -> PolicyAnswer:
+def _answer(
+    policy: LivePolicy | SolePolicy, instance: Round, budget_ms: int, floor_bps: int, experience: Experience | None
+) -> PolicyAnswer:
     """Run the policy on a round. An exception from a competing policy becomes a FAILED reason."""
     if isinstance(policy, SolePolicy):
         assert isinstance(instance, RoundInstance)
-        return policy.decide(instance, budget_ms / 1000.0)
+        return policy.decide(instance, budget_ms / 1000.0, experience)
     try:
         if isinstance(instance, GrantsInstance):
             return propose_grants(instance, policy, budget_ms / 1000.0)
-        return propose(instance, policy, budget_ms / 1000.0, floor_bps=floor_bps)
+        return propose(instance, policy, budget_ms / 1000.0, floor_bps=floor_bps, experience=experience)
     except EdgoraError as error:
         detail = error.detail
     except Exception as error:  # a user's policy may raise anything, and the next round must still run
@@ -119,7 +122,7 @@ class ThreadEngine:
     def busy_ms(self) -> int | None:
         return _ms_since(self._busy_since)
 
-    async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
+    async def solve(self, instance: Round, budget_ms: int, experience: Experience | None = None) -> PolicyAnswer:
         if self._failure is not None:
             raise self._failure
         loop = asyncio.get_running_loop()
@@ -131,7 +134,7 @@ class ThreadEngine:
 
         def work() -> None:
             try:
-                outcome = _answer(self._policy, instance, budget_ms, self._floor_bps)
+                outcome = _answer(self._policy, instance, budget_ms, self._floor_bps, experience)
             except PolicyError as error:
                 self._failure, outcome = error, Reason("FAILED", self.policy, (instance.round,))
             if isinstance(outcome, Reason) and outcome.code == "FAILED" and self._is_meant_for(instance):
@@ -198,8 +201,8 @@ class ProcessEngine:
     def busy_ms(self) -> int | None:
         return _ms_since(self._busy_since)
 
-    async def solve(self, instance: Round, budget_ms: int) -> PolicyAnswer:
-        arguments = (self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms)
+    async def solve(self, instance: Round, budget_ms: int, experience: Experience | None = None) -> PolicyAnswer:
+        arguments = (self.policy, self._seed, self._sole, self._floor_bps, instance, budget_ms, experience)
         return await self._call(budget_ms, _propose, *arguments)
 
     async def describe(self, instance: Round, answer: Allocation | GrantsPayload, node: int) -> rest.Decision | None:
@@ -266,5 +269,7 @@ def _warm_up(name: str, seed: int, sole: bool, floor_bps: int) -> None:
         propose(WARM_UP_ROUND, policy, budget_s=1.0, floor_bps=floor_bps)
 
 
-def _propose(name: str, seed: int, sole: bool, floor_bps: int, instance: Round, budget_ms: int) -> PolicyAnswer:
-    return _answer(_policy(name, seed, sole), instance, budget_ms, floor_bps)
+def _propose(
+    name: str, seed: int, sole: bool, floor_bps: int, instance: Round, budget_ms: int, experience: Experience | None
+) -> PolicyAnswer:
+    return _answer(_policy(name, seed, sole), instance, budget_ms, floor_bps, experience)

@@ -34,6 +34,7 @@ from typing import Any, Literal
 import msgspec
 
 from edgora.allocator.allocd.engine import Engine
+from edgora.allocator.backlog import Backlog
 from edgora.allocator.registry import PolicyError
 from edgora.ports.bus import (
     DECISIONS_TOPIC,
@@ -47,13 +48,15 @@ from edgora.ports.bus import (
     RoundRequest,
     Skipped,
     answers_topic,
+    experience_topic,
     grants_topic,
     rounds_topic,
 )
 from edgora.ports.tracing import NO_TRACING, Span, Stage, Tracing
 from edgora.wire import rest
-from edgora.wire.encoding.codec import decode_with, decoder, encode
+from edgora.wire.encoding.codec import decode, decode_with, decoder, encode
 from edgora.wire.errors import EdgoraError, Unavailable, WireError
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.instances import SOLE_NODE
 from edgora.wire.market.transactions import Allocation, Reason
 from edgora.wire.market.work import GrantsPayload
@@ -70,6 +73,8 @@ _decoder: msgspec.msgpack.Decoder[RoundRequest | GrantsRequest] = decoder(
 
 _BATCH_SIZE = 16
 """Maximum number of bus entries read at once. All rounds in a batch except the newest are superseded."""
+_MOST_EXPERIENCES = 1_024
+"""As many as a topic keeps."""
 _WAIT_MS = 1_000
 """How long one read from the bus blocks while waiting for an entry."""
 _GRANTS_GRACE_MS = 1_000
@@ -92,7 +97,7 @@ class WorkerStatus:
     skipped: Counter[str] = field(default_factory=Counter)
     """Number of skipped rounds, by reason code."""
     unreadable: int = 0
-    """Number of bus entries that could not be decoded as a RoundRequest or a GrantsRequest."""
+    """Number of bus entries that could not be decoded."""
     last_round: int | None = None
     last_solver_ms: int | None = None
 
@@ -144,6 +149,7 @@ class AllocatorWorker:
         """While true, the worker keeps its policy loaded, and answers no rounds of tasks."""
         self._long_round: int | None = None
         """The number of the last round that came in its long form. The short form that follows is passed over."""
+        self._backlog = Backlog()
 
     def stop(self) -> None:
         self._stopped = True
@@ -177,6 +183,8 @@ class AllocatorWorker:
         requests = [(delivery, self._decode(delivery)) for delivery in deliveries]
         rounds = [request for _, request in requests if isinstance(request, RoundRequest)]
         work_rounds = [request for _, request in requests if isinstance(request, GrantsRequest)]
+        if rounds and self._role != "grants":
+            await self._read_experience()
         for delivery, request in requests:
             if isinstance(request, RoundRequest) and self._role != "grants" and not self.is_paused:
                 began_ms = self._now_ms()
@@ -190,6 +198,21 @@ class AllocatorWorker:
             await self._bus.ack(rounds_topic(self._node), self._group, [delivery.id])
         if work_rounds and self._role in {"compete", "grants"}:
             await self._answer_work_round(work_rounds[-1])
+
+    async def _read_experience(self) -> None:
+        """The node publishes a round's experience before the round, so there is nothing to wait for."""
+        topic = experience_topic(self._node)
+        deliveries = await self._bus.take(topic, self._group, self._consumer, limit=_MOST_EXPERIENCES, wait_ms=0)
+        await self._bus.ack(topic, self._group, [delivery.id for delivery in deliveries])
+        for delivery in deliveries:
+            try:
+                self._backlog.add(decode(delivery.data, Experience))
+            except WireError as error:
+                self._pass_over(error)
+
+    def _pass_over(self, error: WireError) -> None:
+        self.status.unreadable += 1
+        _log.warning("policy %s passes over an unreadable entry: %s", self._engine.policy, error.detail)
 
     async def _answer_work_round(self, request: GrantsRequest) -> None:
         """Publish the policy's hash power grants for a work round. Does nothing if the engine is busy."""
@@ -223,8 +246,7 @@ class AllocatorWorker:
         try:
             request = decode_with(_decoder, delivery.data, "request")
         except WireError as error:
-            self.status.unreadable += 1
-            _log.warning("policy %s passes over an unreadable entry: %s", self._engine.policy, error.detail)
+            self._pass_over(error)
             return None
         if isinstance(request, LongRoundRequest):
             self._long_round = request.instance.round
@@ -250,10 +272,11 @@ class AllocatorWorker:
         busy_ms = self._engine.busy_ms()
         if busy_ms is not None:
             return Reason("BUSY", name, (number, busy_ms))
-        left_ms = budget_ms - waited_ms
+        left_ms, experience = budget_ms - waited_ms, self._backlog.of_round(number)
+        result = None
         try:
             result = await asyncio.wait_for(
-                self._engine.solve(request.instance, min(thinking_ms, left_ms)), left_ms / 1000.0
+                self._engine.solve(request.instance, min(thinking_ms, left_ms), experience), left_ms / 1000.0
             )
         except TimeoutError:
             return Reason("LATE", name, (number, budget_ms))
@@ -261,6 +284,8 @@ class AllocatorWorker:
             raise
         except EdgoraError as error:
             return Reason("FAILED", f"{name}: {error.detail}"[:300], (number,))
+        finally:
+            self._backlog.mark_seen(number, result)
         assert not isinstance(result, GrantsPayload)
         return result
 

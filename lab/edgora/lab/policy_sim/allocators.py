@@ -7,11 +7,13 @@ from typing import Self
 
 from msgspec.structs import replace
 
+from edgora.allocator.backlog import Backlog
 from edgora.allocator.live import Survey, propose
 from edgora.allocator.policies import policy_runner
 from edgora.allocator.sole import SolePolicy
 from edgora.allocator.solvers import Found, Search, StepClock
 from edgora.deploy.scenario import Scenario, Virtual
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
 
@@ -70,18 +72,23 @@ class Allocators:
             self._sole = SolePolicy(scenario.policy, seed=scenario.seed, survey=survey, clock=self._thinking.clock)
         do_compete = not scenario.policy and scenario.platform == "market"
         self._competing = policies_of_servers(scenario, self._thinking) if do_compete else {}
+        self._backlogs = {server: Backlog() for server in self._competing}
 
-    def proposals(self, instance: RoundInstance) -> list[tuple[int, Allocation]]:
+    def proposals(self, instance: RoundInstance, experience: Experience) -> list[tuple[int, Allocation]]:
         """Return (server, proposal) for a round. `solver_ms` is the thinking time. Raises PolicyError."""
         thinking, sole = self._thinking, self._sole
         if sole is not None:
-            decision, took_ms = thinking.timed(partial(sole.decide, instance, thinking.budget_s))
+            decision, took_ms = thinking.timed(partial(sole.decide, instance, thinking.budget_s, experience))
             return [(0, replace(decision, solver_ms=took_ms))]
         proposals = []
         for server, policy in self._competing.items():
+            backlog = self._backlogs[server]
+            backlog.add(experience)
+            unseen = backlog.of_round(instance.round)
             answer, took_ms = thinking.timed(
-                partial(propose, instance, policy, thinking.budget_s, floor_bps=self._floor_bps)
+                partial(propose, instance, policy, thinking.budget_s, floor_bps=self._floor_bps, experience=unseen)
             )
+            backlog.mark_seen(instance.round, answer)
             if isinstance(answer, Allocation):
                 proposals.append((server, replace(answer, solver_ms=took_ms)))
         return proposals

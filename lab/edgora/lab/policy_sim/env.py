@@ -95,7 +95,7 @@ class _Placing:
                 self._fits(),
                 np.log1p(view.time[:, task]),
                 np.log1p(gwei[:, task]),
-                self._left / np.maximum(view.table.room + view.queue, 1),
+                self._left / np.maximum(view.table.room + view.used, 1),
                 np.arange(view.n) == view.origin[task],
                 np.log1p(np.nan_to_num(view.energy[:, task])),
             )

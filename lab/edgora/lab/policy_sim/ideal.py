@@ -7,7 +7,7 @@ A task leaves the queue once no server could end it in time.
 """
 
 import math
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Iterable, Sequence
 from heapq import merge
 from operator import attrgetter
@@ -26,6 +26,7 @@ from edgora.lab.policy_sim.ledger import START_MS
 from edgora.lab.policy_sim.timeline import Timeline
 from edgora.lab.policy_sim.trips import Platform, Trip
 from edgora.market.model.rules import MAX_ROUND_TASKS
+from edgora.wire.market.experience import MAX_ENDED, EndedTask, Experience, RunningTask
 from edgora.wire.market.instances import LongOpenTask
 from edgora.wire.market.transactions import Allocation
 from edgora.wire.units import whole_price
@@ -33,6 +34,10 @@ from edgora.wire.units import whole_price
 _ASK_AGAIN_MS = 100
 """A policy that lets a task wait is asked again after this long, unless something happens before."""
 _QUEUED_AT = attrgetter("stage_began_ms")
+
+
+def _id_of(trip: Trip) -> bytes:
+    return trip.part.number.to_bytes(32, signed=True)
 
 
 class IdealPlatform(Platform):
@@ -56,6 +61,8 @@ class IdealPlatform(Platform):
         self._is_repricing = False
         self._asked: list[Trip] = []
         self._next_round_ms = math.inf
+        self._running: dict[Trip, RunningTask] = {}
+        self._ended = deque[EndedTask](maxlen=MAX_ENDED)
 
     def air_bits(self, job: DecidedTask, size: int) -> float:  # noqa: ARG002 - nothing is sealed
         return 8.0 * size
@@ -207,6 +214,8 @@ class IdealPlatform(Platform):
     def _give_up(self, trip: Trip) -> None:
         self._accounts.prices.unsold(trip.part, self._dequeue(trip), trip.source)
         trip.outcome.queue_ms = trip.lap(self._timeline.now_ms)
+        if self._scenario.policy:
+            self._ended.append(EndedTask(_id_of(trip), None, None, round(trip.outcome.queue_ms), None, missed=True))
         self.on_failure(trip)
 
     def _start(self, trip: Trip, bid: int, server: int) -> None:
@@ -219,6 +228,9 @@ class IdealPlatform(Platform):
         there_ms = now_ms + self._accounts.devices.wire_ms(trip.source, server, part.input_bytes, now_ms)
         self._accounts.prices.computes(server, trip.fuel_used, there_ms, outcome.compute_ms)
         done_ms = there_ms + outcome.compute_ms
+        if self._scenario.policy:
+            due_ms = START_MS + math.ceil(there_ms + 1000 * part.fuel / self._sites[server].speed)
+            self._running[trip] = RunningTask(server, part.fuel, due_ms)
         self._timeline.at(done_ms, self._finish, trip, server)
 
     def _finish(self, trip: Trip, server: int) -> None:
@@ -226,6 +238,10 @@ class IdealPlatform(Platform):
         self._slots.add(server, 1)
         cell = self._accounts.devices.serving(outcome.user, now_ms, trip.share)
         outcome.run_ms, outcome.handed_over = trip.lap(now_ms), cell != outcome.source
+        if self._running.pop(trip, None):
+            times_ms = round(outcome.queue_ms + outcome.run_ms), round(outcome.run_ms)
+            is_late = now_ms > trip.part.at_ms + trip.part.deadline_ms
+            self._ended.append(EndedTask(_id_of(trip), server, trip.fuel_used, *times_ms, is_late))
         if cell == server:
             self.on_result(trip)
         else:
@@ -275,7 +291,7 @@ class IdealPlatform(Platform):
         """Return the task as a round shows it."""
         part, bid = trip.part, self._queues[trip.only_server][trip]
         return LongOpenTask(
-            offer_id=part.number.to_bytes(32, signed=True),
+            offer_id=_id_of(trip),
             ue=self._addresses[part.ue],
             source=trip.source,
             fuel_limit=part.fuel,
@@ -291,6 +307,11 @@ class IdealPlatform(Platform):
             file_bytes=0,
             kept=(),
         )
+
+    def experience(self, round_: int) -> Experience:
+        ended = tuple(self._ended)
+        self._ended.clear()
+        return Experience(round_, ended, tuple(self._running.values()))
 
     def propose(self, proposal: Allocation, server: int) -> None:  # noqa: ARG002 - nobody files it
         self.rounds_decided += 1

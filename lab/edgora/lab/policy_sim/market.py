@@ -19,11 +19,21 @@ from edgora.lab.policy_sim.races import Races
 from edgora.lab.policy_sim.servers import Servers
 from edgora.lab.policy_sim.timeline import Timeline
 from edgora.lab.policy_sim.trips import Platform, Trip
+from edgora.market.experience import Experiences
 from edgora.market.model.records import Task
 from edgora.ue.plan import Fleet
 from edgora.ue.workload import air_bits
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskAssigned, TaskOpened, TermsFiled
+from edgora.wire.market.events import (
+    ResultFiled,
+    RoundClosed,
+    RoundOpened,
+    TaskAssigned,
+    TaskEnded,
+    TaskOpened,
+    TermsFiled,
+)
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.transactions import Allocation, Cancel, Offer, OfferFlag, RoundInstance
 
 _EXPIRES_AFTER_MS = 4_000
@@ -61,6 +71,9 @@ class MarketPlatform(Platform):
         ledger.on(RoundOpened, self._on_opened)
         ledger.on(RoundClosed, self._on_closed)
         ledger.on(TermsFiled, self._on_terms)
+        self._experiences = Experiences()
+        ledger.on(ResultFiled, partial(self._experiences.note, ledger.market))
+        ledger.on(TaskEnded, partial(self._experiences.note, ledger.market))
         is_ample = scenario.workloads and scenario.fleet.deposit_gwei == Fleet().deposit_gwei
         Chain(ledger, timeline).open(addresses, _AMPLE_WEI if is_ample else scenario.fleet.deposit_gwei * 10**9)
         timeline.at(timeline.now_ms / 2, self.servers.advertise)
@@ -85,6 +98,10 @@ class MarketPlatform(Platform):
             self.timeline.after(
                 2 * self.request_ms, self._offers.submit, _Task(self, trip), part, bid, trip.source, flags
             )
+
+    def experience(self, round_: int) -> Experience:
+        delays_us = {server: round(1000 * ms) for server, ms in enumerate(self.ledger.link_ms[0])}
+        return self._experiences.take(self.ledger.market, round_, 0, delays_us)
 
     def propose(self, proposal: Allocation, server: int) -> None:
         if server >= self.ledger.market.execution.validators:  # the market would refuse it

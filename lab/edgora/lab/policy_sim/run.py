@@ -26,6 +26,7 @@ from edgora.lab.policy_sim.trips import Platform, Trip
 from edgora.market.machine import Market
 from edgora.ue.plan import planning_pause_ms
 from edgora.wire.errors import Refused
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
 _log = logging.getLogger(__name__)
@@ -157,6 +158,10 @@ class VirtualRun:
         servers, ues = server_ids(instance), [self._ue_of[task.ue] for task in instance.tasks]
         return self._accounts.surroundings(instance.now_ms - START_MS, servers, ues)
 
+    def experience(self, instance: RoundInstance) -> Experience:
+        """Return what runs as this round opens, and what has ended since the last call."""
+        return self._platform.experience(instance.round)
+
     def outcome(self) -> RunOutcome:
         """Return the record of the run, which must be over."""
         outcome = RunOutcome(
@@ -175,7 +180,7 @@ class VirtualRun:
     def _decide_rounds(self) -> None:
         allocators = self._allocators  # a wrong name is refused even if no round opens
         while (instance := self.next_round()) is not None:
-            for server, proposal in allocators.proposals(instance):
+            for server, proposal in allocators.proposals(instance, self.experience(instance)):
                 self.propose(proposal, server)
 
     def _set_asks(self) -> None:

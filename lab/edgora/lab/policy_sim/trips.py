@@ -10,6 +10,7 @@ from edgora.city.devices import WHOLE, Choice
 from edgora.city.jobs import DecidedTask
 from edgora.lab.policy_sim.errands import CountedTask
 from edgora.lab.policy_sim.plans import Wave
+from edgora.wire.market.experience import Experience
 from edgora.wire.market.transactions import Allocation, RoundInstance
 
 
@@ -53,6 +54,10 @@ class Platform(ABC):
     @abstractmethod
     def take(self, trip: Trip) -> None:
         """Take a task whose input has reached its source."""
+
+    @abstractmethod
+    def experience(self, round_: int) -> Experience:
+        """Return what runs now, and what has ended since the last call."""
 
     @abstractmethod
     def propose(self, proposal: Allocation, server: int) -> None:

@@ -1,4 +1,4 @@
-"""Measures the round trip to every other server, for /v1/status.
+"""Measures the round trip to every other server, for /v1/status and for policies.
 
 `Peers.round_trip_s` cannot serve for that: it is the quickest call ever, so it never shows that a route has become longer.
 """

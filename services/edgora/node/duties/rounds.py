@@ -11,21 +11,33 @@ Rule 2: bus messages may arrive late, twice or never. If this node makes no prop
 
 import asyncio
 import logging
+from collections.abc import Callable, Mapping
 
 import msgspec
 from cachetools import FIFOCache
 
 from edgora.foundation.decoding import prepared
 from edgora.market.duties import proposal_for
+from edgora.market.experience import Experiences
 from edgora.market.reasons import skipped_sentence
 from edgora.node.duties.duty import consume
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
-from edgora.ports.bus import Answer, Bus, LongRoundRequest, Proposed, RoundRequest, Skipped, answers_topic, rounds_topic
+from edgora.ports.bus import (
+    Answer,
+    Bus,
+    LongRoundRequest,
+    Proposed,
+    RoundRequest,
+    Skipped,
+    answers_topic,
+    experience_topic,
+    rounds_topic,
+)
 from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import Unavailable
 from edgora.wire.ledger.blocks import Kind
-from edgora.wire.market.events import RoundClosed, RoundOpened
+from edgora.wire.market.events import ResultFiled, RoundClosed, RoundOpened, TaskEnded
 from edgora.wire.market.instances import LongInstance, short_form
 from edgora.wire.market.transactions import (
     Allocation,
@@ -51,8 +63,9 @@ class Rounds:
 
     name = "rounds"
 
-    def __init__(self, member: Member, bus: Bus) -> None:
-        self._member, self._bus = member, bus
+    def __init__(self, member: Member, bus: Bus, round_trips_ms: Callable[[], Mapping[int, float]]) -> None:
+        self._member, self._bus, self._round_trips_ms = member, bus, round_trips_ms
+        self._experiences = Experiences()
         self.says = "no round yet"  # the status line that /v1/status shows
         self._opened_rounds: asyncio.Queue[RoundInstance] = asyncio.Queue(maxsize=8)
         self._filings: set[asyncio.Task[None]] = set()
@@ -68,6 +81,8 @@ class Rounds:
         now = self._member.clock.now_ms()
         closed = {item.event.round for item in block.events if isinstance(item.event, RoundClosed)}
         for item in block.events:
+            if isinstance(item.event, ResultFiled | TaskEnded):
+                self._experiences.note(self._member.market, item.event)
             if not isinstance(item.event, RoundOpened) or item.event.instance.round in closed:
                 continue
             number = item.event.instance.round
@@ -94,7 +109,10 @@ class Rounds:
             messages = [RoundRequest(instance, *times)]
             if isinstance(instance, LongInstance):
                 messages = [LongRoundRequest(instance, *times), RoundRequest(short_form(instance), *times)]
+            delays_us = {server: round(500 * ms) for server, ms in self._round_trips_ms().items()}
+            experience = self._experiences.take(member.market, instance.round, member.index, delays_us)
             try:
+                await self._bus.publish(experience_topic(member.index), encode(experience))
                 for message in messages:
                     await self._bus.publish(rounds_topic(member.index), encode(message))
             except Unavailable as error:

@@ -37,11 +37,13 @@ from edgora.ports.bus import (
     RoundRequest,
     Skipped,
     answers_topic,
+    experience_topic,
     grants_topic,
     rounds_topic,
 )
 from edgora.wire.encoding.codec import decode, encode, from_u128
 from edgora.wire.errors import Refused, Unavailable
+from edgora.wire.market.experience import EndedTask, Experience, RunningTask
 from edgora.wire.market.transactions import LiveServer, OpenTask, RoundInstance
 from edgora.wire.market.work import GrantsInstance, WorkParams
 
@@ -221,6 +223,39 @@ async def test_a_worker_that_stops_leaves_its_entry_to_a_successor() -> None:
     async with serving(AllocatorWorker(bus, 3, thread("greedy-global"), now_ms=lambda: 1_000)):
         (answer,) = await answers(bus, 1)
     assert isinstance(answer, Proposed)
+
+
+async def test_a_policy_gets_each_outcome_once_whatever_else_its_node_sends(bus: MemoryBus) -> None:
+    seen: list[LiveRound] = []
+
+    class Looks:
+        name = "looks"
+
+        def propose(self, instance: LiveRound, budget_s: float) -> Found:
+            seen.append(instance)
+            return Found(instance.greedy)
+
+    async def tell(number: int) -> None:
+        ended = (EndedTask(bytes([number]) * 32, 1, 5, 3_000, 2_000, missed=False),)
+        running = (RunningTask(1, 7, NOW), RunningTask(9, 8, NOW))  # the round has no server 9
+        told = Experience(number, ended, running, ((0, 3, 0), (1, 3, 2), (9, 1, 1)), ((0, 1, 500), (0, 9, 1)))
+        await bus.publish(experience_topic(3), encode(told))
+
+    for number in (1, 2):  # the first is superseded
+        await tell(number)
+        await ask(bus, number, sent_ms=1_000 + number)
+    await bus.publish(experience_topic(3), b"\x93garbage")
+    async with serving(AllocatorWorker(bus, 3, ThreadEngine(Looks()), now_ms=lambda: 1_000)):
+        await answers(bus, 2)
+        await ask(bus, 3)  # as a node of 0.10.0 does
+        await answers(bus, 1)
+        await tell(4)
+        await ask(bus, 4)
+        await answers(bus, 1)
+    assert [[int(task.id[-2:]) for task in instance.ended] for instance in seen] == [[1, 2], [], [4]]
+    np.testing.assert_equal(
+        (seen[0].queue, seen[0].reputation, seen[0].delay), ([0, 7], [np.nan, 1.5], [[0, 0.0005], [0.0005, 0]])
+    )
 
 
 async def test_an_unreachable_bus_is_waited_for() -> None:
