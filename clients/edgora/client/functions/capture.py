@@ -55,7 +55,7 @@ from edgora.client.functions.imports import (
     not_installed,
     origin_of,
 )
-from edgora.client.functions.locales import locale_differences
+from edgora.client.functions.locales import locale_differences, require_no_local_sql
 from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import (
@@ -83,7 +83,7 @@ from edgora.client.functions.settings import (
 )
 from edgora.client.functions.sharing import SentObjects
 from edgora.client.functions.sources import Definition, Source, definition_of, without_salted_hash
-from edgora.client.programs.caller_settings import utc_offset
+from edgora.client.programs.caller_settings import zone_identity
 from edgora.client.programs.findings import Difference
 from edgora.client.raising import contextmanager
 from edgora.foundation.systems import IS_WINDOWS
@@ -281,7 +281,7 @@ class Capture(pickle.Pickler):
                 elif isinstance(name, str) or self._can_send(extra):  # a setting must go
                     self._dump_with_variables((calls.same, _IMPORTED, extra), name if isinstance(name, str) else label)
             if not extras:
-                self._check()
+                self._check(label)
                 break
         if self.has_arrays and any(changed := changed_numpy_settings()):
             self._dump_with_variables((calls.same, _IMPORTED, Call(calls.set_numpy, changed)), "the settings of numpy")
@@ -311,7 +311,10 @@ class Capture(pickle.Pickler):
         """Like `variables`, for the settings of Python and of libraries, in groups."""
         for label, read in self._settings(lambda _: None).items():
             yield label, functools.partial(_values_of, read)
-        yield "the time zone or the locale", lambda: (utc_offset(), *locale_differences(self.mentions, self.libraries))
+        yield (
+            "the time zone or the locale",
+            lambda: (zone_identity(), *locale_differences(self.mentions, self.libraries)),
+        )
 
     def _settings(self, differ: Callable[[Difference], object]) -> dict[str, _Settings]:
         """Return what reads each group of the settings that go along, by the group's label."""
@@ -351,11 +354,13 @@ class Capture(pickle.Pickler):
             return may_add_packages and isinstance(refusal, NeedsNative)
         return may_add_packages or trial.packages.modules == self.packages.modules
 
-    def _check(self) -> None:
+    def _check(self, label: str) -> None:
         for name, refusal in self._sent.left_out.items():
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
         self.differences += locale_differences(self.mentions, self.libraries)
+        if not self.packages.is_native:
+            require_no_local_sql((*self.mentions.texts, *self.texts), self.libraries, label)
         standard = self.libraries | ({"codecs"} if self.mentions.has_call("encode", "decode", "open") else set())
         setters = (unsent_settings(each, self.packages.modules, standard) for each in self._scripts())
         for setter in sorted(set().union(*setters)):

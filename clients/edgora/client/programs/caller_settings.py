@@ -1,27 +1,40 @@
-"""What a Python run is told of its caller's machine (`functions.guest.emulation`): sizes, time zone and text conventions."""
+"""What a Python run is told of its caller's machine: sizes, time zone and text conventions."""
 
 import codecs
+import json
 import locale
 import os
 import sys
 import time
+import zlib
 import zoneinfo
+from base64 import b64encode
 from bisect import bisect_left
 from contextlib import suppress
 from functools import lru_cache
+from itertools import pairwise
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
+from edgora.foundation.systems import IS_WINDOWS
+
 IMPERSONAL: dict[str, Any] = {"maxsize": 2**63 - 1, "words": ["maxsize"]}
 """For a run on behalf of somebody else. Code is rewritten only if it has one of the `words`."""
-_DATE_WORDS = ("now", "today", "fromtimestamp", "timestamp", "astimezone")
-_HOUR_S, _WEEK_S, _YEAR_S = 3600, 7 * 86_400, 366 * 86_400
+_CONSTANTS = ("timezone", "altzone", "daylight", "tzname")
+_KIND = attrgetter("tm_gmtoff", "tm_isdst", "tm_zone")
+_FIRST_S, _END_S = 0 if IS_WINDOWS else -(2**31), 4_102_444_800
+"""A zone's table goes from 1902 to 2099. Windows has no local time before 1970."""
+_STEP_S = 6 * 86_400
+"""No zone has had an offset for a shorter time."""
 _MAX_ZONE_BYTES = 16_384
 
 
-def utc_offset() -> int | None:
-    """Return that of this moment in seconds, or None if the time zone is UTC all year."""
-    return time.localtime().tm_gmtoff if time.timezone or time.altzone else None
+def zone_identity() -> tuple[object, ...] | None:
+    """Return what changes with the time zone, or None if that is UTC."""
+    if time.timezone or time.altzone or time.tzname[0] != "UTC":
+        return os.environ.get("TZ"), time.timezone, time.altzone, time.tzname
+    return None
 
 
 def caller_settings() -> dict[str, Any]:
@@ -32,34 +45,29 @@ def caller_settings() -> dict[str, Any]:
     return settings | ({"is_windows": True} if os.altsep else {})
 
 
-def zone_settings(settings: dict[str, Any], *, is_native: bool) -> dict[str, Any]:
-    """Return settings with the time zone added. They change with the season, so a map's name leaves them out."""
-    if utc_offset() is None:
-        return settings
-    now, variable = time.localtime(), os.environ.get("TZ")
-    season = {"offset": now.tm_gmtoff, "name": now.tm_zone, "is_summer": now.tm_isdst}
-    season["constants"] = {name: getattr(time, name) for name in ("timezone", "altzone", "daylight", "tzname")}
-    season["from"], season["until"] = _span(now.tm_gmtoff, int(time.time()) // _HOUR_S, now.tm_year, variable)
-    rules = {"zone_rules": text} if is_native and (text := _zone_rules(variable)) else {}
-    return settings | {"season": season, "words": [*settings["words"], *_DATE_WORDS]} | rules
+def zone_settings(*, is_native: bool) -> dict[str, Any]:
+    """Return the entry for `functions.guest.zone`, unless the zone is UTC."""
+    if (identity := zone_identity()) is None:
+        return {}
+    zone = {"table": _table(identity), "constants": {name: getattr(time, name) for name in _CONSTANTS}}
+    return {"zone": zone | ({"rules": text} if is_native and (text := _zone_rules(os.environ.get("TZ"))) else {})}
 
 
 @lru_cache(maxsize=4)
-def _span(offset: int, hour: int, year: int, _variable: str | None) -> tuple[int, int]:
-    """Return the Unix times between which the offset holds, without the hours in which local times are ambiguous."""
-
-    def differs(moment: int) -> bool:
-        return time.localtime(moment).tm_gmtoff != offset
-
-    def end(direction: int, limit: int) -> int:
-        weeks = range(hour * _HOUR_S, limit, direction * _WEEK_S)
-        if (changed := next(filter(differs, weeks), None)) is None:
-            return limit
-        hours = range(changed - direction * _WEEK_S, changed + direction, direction * _HOUR_S)
-        return hours[bisect_left(hours, True, key=differs)] - direction * 2 * _HOUR_S
-
-    new_year = (year - 1970) * _YEAR_S * 1461 // 1464
-    return end(-1, max(_WEEK_S, new_year - 30 * _YEAR_S)), end(1, new_year + 30 * _YEAR_S)
+def _table(_identity: object) -> str:
+    """Return the periods with one offset, as the C library has them. Asking it works on each system, and for any TZ."""
+    moments = range(_FIRST_S, _END_S + _STEP_S, _STEP_S)
+    samples = list(map(_KIND, map(time.localtime, moments)))
+    starts, kinds = [_FIRST_S], samples[:1]
+    for moment, kind in zip(moments, samples, strict=True):
+        if kind != kinds[-1]:
+            between = range(moment - _STEP_S, moment + 1)
+            starts.append(between[bisect_left(between, True, key=lambda each: _KIND(time.localtime(each)) == kind)])
+            kinds.append(kind)
+    lengths = [end - start for start, end in pairwise([0, *starts, moments[-1]])]
+    known = list(dict.fromkeys(kinds))
+    text = json.dumps([lengths, list(map(known.index, kinds)), known], separators=(",", ":"))
+    return b64encode(zlib.compress(text.encode(), 9)).decode()
 
 
 @lru_cache(maxsize=4)

@@ -9,7 +9,6 @@ import os
 import posixpath
 import re
 import sys
-import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
@@ -21,7 +20,6 @@ from typing import NamedTuple
 import msgspec
 
 from edgora.client.files.caches import is_cache
-from edgora.client.programs.caller_settings import utc_offset
 from edgora.foundation.decoding import prepared
 from edgora.foundation.systems import is_null_device, portable_path, shell_line
 from edgora.wire.errors import Refused
@@ -34,7 +32,7 @@ _LONGEST_NAME, _MOST_NAMED = 1024, 20
 _MOST_FINDINGS = {"missed": 100_000, "listed": 100_000, "pattern": 1_000, "variable": 1_000, "deep pattern": 30}
 """A lookup takes time, and one with `**` may walk through the whole working folder."""
 _ABSOLUTE_PATH = re.compile(r"(?<![\w.:/<])/")
-_ZONE_FIX = 'name the zone, as by tz=ZoneInfo(...), or use the runtime "native"'
+_ZONE_FIX = "name the zone, as by tz=ZoneInfo(...)"
 _INPUT_FIX = "send it with `edgora submit - --module SCRIPT --yes` (stdin=), or give none with < " + os.devnull
 _REMOVAL_FIX = "write a copy instead, or make it a function with outputs="
 
@@ -120,9 +118,8 @@ class Lookups:
             case "removed" if self._is_sent(name) and not _is_among(self._place(name), self.outputs):
                 fix = "name it or its folder in outputs=" if stdout is None else _REMOVAL_FIX
                 return Difference(f"removes or renames {printable(name)}, which stays as it is here", fix)
-            case "zone" if utc_offset() is not None:
-                detail = f"needs the time zone for {printable(name)}, and a task's is UTC, not {time.tzname[0]}"
-                return Difference(detail, _ZONE_FIX)
+            case "zone":
+                return Difference(f"needs your time zone for {printable(name)}, which is not sent", _ZONE_FIX)
             case "spelling" if os.altsep:
                 detail = f"takes {printable(name)} apart, and a task's paths have no drives or backslashes"
                 return Difference(detail, "pass a Path, or write a relative path with forward slashes")

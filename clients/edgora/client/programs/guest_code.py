@@ -18,7 +18,19 @@ from edgora.client.tasks.snippets import register_snippet
 
 Part = tuple[bytes, bytes, bytes]
 """The compressed source, the magic number of the bytecode, and the compressed bytecode. The last two may be empty."""
-COMPILED = ("calls", "channel", "diagnostics", "effects", "emulation", "lasting", "script", "states", "values", "watch")
+COMPILED = (
+    "calls",
+    "channel",
+    "diagnostics",
+    "effects",
+    "emulation",
+    "lasting",
+    "script",
+    "states",
+    "values",
+    "watch",
+    "zone",
+)
 _FOLDER = resources.files("edgora.client.functions.guest")
 BYTECODE = _FOLDER / "bytecode.msgpack"
 """The last two fields of a `Part`, by the SHA-256 of its source. So bytecode of another source is never sent."""
@@ -39,6 +51,18 @@ def bare_source(name: str) -> bytes:
 @cache
 def boot_script() -> bytes:
     return register_snippet(source_of("boot"))
+
+
+def module_text(name: str) -> bytes:
+    """Return a part as a module that the sandbox can import, with its bytecode."""
+    source, magic, code = part(name, is_native=False)
+    return f"""
+import importlib.util, marshal, zlib
+if importlib.util.MAGIC_NUMBER == {magic!r}:
+    exec(marshal.loads(zlib.decompress(bytes.fromhex("{code.hex()}"))))
+else:
+    exec(compile(zlib.decompress(bytes.fromhex("{source.hex()}")), "<edgora {name}>", "exec"))
+""".encode()
 
 
 @cache

@@ -339,7 +339,7 @@ class Program(Trusting):
             env += (f"EDGORA_SALT={salt:032x}", f"EDGORA_TIME_MS={time_ms:015d}")
         if self.is_script:
             settings = (
-                IMPERSONAL if self.is_for_another else zone_settings(caller_settings(), is_native=bool(self.wanted))
+                IMPERSONAL if self.is_for_another else caller_settings() | zone_settings(is_native=bool(self.wanted))
             )
             start = command_line(self.env, settings, is_watched=not self.accept_differences, has_input=self._has_input)
             argv = (self.name, *start, *argv[1:])

@@ -14,6 +14,7 @@ from edgora import Refused
 from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.changes import ChangeWatch
 from edgora.client.programs.findings import Finding, Lookups
+from edgora.wire.tasks.imports import IMPORTS
 from unit.client.functions.test_same_results import pytestmark, script, served  # noqa: F401 - fixtures
 
 # ruff: noqa: F811 - the fixtures
@@ -66,12 +67,8 @@ def choose_german(monkeypatch):
         ("return Path(x).resolve()", "working folder"),
         ("return sys.argv[1:]", "sys.argv"),
         ("return argparse.ArgumentParser().parse_known_args()[1]", "sys.argv"),
-        ("return datetime(2001, 1, 5).timestamp()", "time zone for timestamp"),
-        ("return datetime.timestamp(datetime(2001, 1, 5))", "time zone for timestamp"),
-        ("return datetime.fromtimestamp(0)", "time zone for fromtimestamp"),
-        ("return datetime(2001, 1, 5, tzinfo=UTC).astimezone()", "time zone for astimezone"),
-        ("return time.ctime(0)", "time zone for localtime"),
-        ("return time.strftime('%z')", "time zone for strftime"),
+        ("return datetime(2101, 1, 5).timestamp()", "time zone for a date so far"),
+        ("return time.ctime(-3e9)", "time zone for a date so far"),
         ("return os.path.basename(os.getcwd())", "working folder"),
         ("shutil.rmtree('data', ignore_errors=True)", "looks for data"),
         ("return os.path.exists('data/a.txt')", "looks for data/a.txt"),
@@ -113,6 +110,62 @@ def test_a_run_that_has_missed_what_its_caller_has_raises_with_its_value(outcome
 )
 def test_harmless_code_gives_what_it_gives_at_home(outcome, body):
     assert outcome(body).unwrap() == sys.modules["users_script"].f("SHOP_RATE")
+
+
+LOCAL_TIMES = """
+import dataclasses, email.utils, logging, time
+from datetime import UTC, date, datetime, timedelta
+from time import localtime
+
+class Day(date): ...
+
+@dataclasses.dataclass
+class Order:
+    placed: datetime = dataclasses.field(default_factory=datetime.now)
+
+def at(moment):
+    local, wall = datetime.fromtimestamp(moment), datetime(1970, 1, 1) + timedelta(seconds=moment)
+    record = logging.makeLogRecord({"created": moment, "msecs": 0})
+    return [
+        local, datetime.timestamp(local), local.replace(hour=12).strftime("%s"), Day.fromtimestamp(moment).day,
+        *((each.timestamp(), each.astimezone(), each.astimezone(UTC)) for each in (wall, wall.replace(fold=1))),
+        wall.replace(tzinfo=UTC).astimezone(), localtime(moment), time.ctime(moment), time.mktime(localtime(moment)),
+        time.strftime("%z %Z %%s", localtime(moment)), email.utils.formatdate(moment, localtime=True),
+        logging.Formatter().formatTime(record),
+    ]
+
+def f():
+    changes = datetime(2021, 3, 28, tzinfo=UTC).timestamp(), datetime(2021, 10, 31, tzinfo=UTC).timestamp()
+    moments = [-1.75, 1.5e9 + 0.25, 4e9, *(day + half * 1800 for day in changes for half in range(7))]
+    hours = round(Order().placed.timestamp() - time.time(), -2) + 0.0
+    return repr([hours, time.strftime("%z"), *map(at, moments)])
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("zone", ["Europe/Berlin", "JST-9"])
+def test_local_time_is_the_callers_however_it_is_asked_for(served, script, outcome, zone):
+    os.environ["TZ"] = zone  # the fixture takes it back
+    time.tzset()
+    user = script(LOCAL_TIMES)
+    assert served(single_call(user.f, (), {}))[0].unwrap() == user.f()
+    assert served(single_call(datetime.fromtimestamp, (0,), {}))[0].unwrap().hour == time.localtime(0).tm_hour
+
+
+@pytest.mark.slow
+def test_a_package_that_is_imported_ahead_finds_the_callers_zone(served, script, outcome):
+    script(
+        "from datetime import datetime\nimport time\nconvert, BEHIND = datetime.fromtimestamp, time.timezone", "clocks"
+    )
+    user = script("import clocks\ndef f(): return clocks.convert(0).hour, clocks.BEHIND")
+    batch = single_call(user.f, (), {"packages": "clocks"})
+    assert "clocks" in dict(each.split("=", 1) for each in batch.program.env)[IMPORTS]
+    assert served(batch)[0].unwrap() == (1, -3600)
+
+
+def test_sqlite_is_not_asked_for_local_time_in_the_sandbox(outcome):
+    with pytest.raises(Refused, match="asks SQLite for local time"):
+        outcome("return sqlite3.connect(':memory:').execute(\"select time('now', 'localtime')\").fetchall()")
 
 
 @pytest.mark.parametrize("accepts", [False, True])

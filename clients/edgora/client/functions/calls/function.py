@@ -23,6 +23,7 @@ from edgora.client.functions.calls.items import LargeItem, named_stream, pickled
 from edgora.client.functions.calls.outcomes import Batch
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.generators import note_sent
+from edgora.client.functions.guest.calls import ZONE_MODULE
 from edgora.client.functions.imports import NeedsNative
 from edgora.client.functions.late_imports import wanted_after
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
@@ -31,7 +32,7 @@ from edgora.client.functions.values import Sent
 from edgora.client.programs.caller_settings import caller_settings, zone_settings
 from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_cores
 from edgora.client.programs.findings import Difference, Lookups
-from edgora.client.programs.guest_code import boot_script, part
+from edgora.client.programs.guest_code import boot_script, module_text, part
 from edgora.client.programs.program import Files, Program, fresh_entropy, listed_files
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_FILES
@@ -376,8 +377,9 @@ class Function:
             names.append("files")
         if is_resident and self.offload_choices:
             choices["offload"] = self.offload_choices
-        settings = zone_settings(self._settings, is_native=is_native) if items or is_resident else self._settings
-        choices |= {"caller": settings} | ({"optimize": sys.flags.optimize} if sys.flags.optimize else {})
+        if zone := zone_settings(is_native=is_native) if items or is_resident else {}:
+            names.append("zone")
+        choices |= {"caller": self._settings} | zone | ({"optimize": sys.flags.optimize} if sys.flags.optimize else {})
         if self._unpickle:
             choices["unpickle"] = True
         if is_native and not _has_pyarrow():
@@ -394,10 +396,16 @@ class Function:
             choices,
         )
         packages = stages[-1].capture.packages.modules
+        variables, uploads = self._variables(stages[-1]), stages[-1].uploads
+        if self._late_wanted:
+            uploads = stages[-1].capture.packages.natively().uploads()
+        if zone and IMPORTS in variables:  # a library may keep what it finds of the zone when it is imported
+            variables[IMPORTS] = f"{ZONE_MODULE} {variables[IMPORTS]}"
+            uploads = [*uploads, _zone_module(repr(zone["zone"]))]
         program: Program = _FunctionProgram(
             boot_script(),
             pickled(part("calls", is_native=is_native), given),
-            env=self._variables(stages[-1]),
+            env=variables,
             files=self._places.files if self._places and not has_run else (),
             name=self.name,
             runtime=PYTHON,
@@ -408,7 +416,6 @@ class Function:
         if self._places and has_outputs:
             for content, paths in (STAND_IN, self._places.outputs.stand_ins), (b"", self._places.outputs.empty_files):
                 program.attach([LocalFile.of_bytes(content)] if paths else [], paths)
-        uploads = stages[-1].capture.packages.natively().uploads() if self._late_wanted else stages[-1].uploads
         values = [*common, *(value for each in own for value in each)]
         room = MAX_FILES - len(program.files) - len(uploads)
         program.attach([*uploads, *(uploads_of(values, room) if values else ())])
@@ -446,6 +453,12 @@ class Function:
         code += [source.text.encode() for source in self.captured.sources]  # a large function travels as a file
         places = self._places or Places((), ())
         return Lookups([*code, *items], places.sent, places.start, outputs=places.output_places)
+
+
+@functools.lru_cache(maxsize=4)
+def _zone_module(zone: str) -> LocalFile:
+    """Return the upload of a module whose import starts `guest.zone`."""
+    return LocalFile.pack({f"{FOLDER}/{ZONE_MODULE}.py": module_text("zone") + f"start({zone}, '')".encode()})
 
 
 @functools.cache

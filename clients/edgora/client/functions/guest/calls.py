@@ -13,6 +13,8 @@ from types import CellType, CodeType, CoroutineType, FunctionType, ModuleType
 from typing import Any
 
 GUEST = "edgora.client.functions.guest."
+ZONE_MODULE = "_edgora_zone"
+"""The part `zone` has this name if it was started before the imports that a server makes ahead."""
 PLAIN = frozenset((float, str, bool, type(None)))
 OUT_OF_MEMORY = 12
 """The exit status after a MemoryError. Every engine then certifies a refusal of memory, and the client allows more."""
@@ -130,9 +132,14 @@ def module(key: int, name: str, attributes: dict[str, Any], is_listed: int) -> A
     return made[key]
 
 
+def record(*finding: str) -> None:
+    for watcher in watchers:
+        watcher.record(*finding)
+
+
 def emulation() -> Any:
     settings = {**choices["caller"], "optimize": choices.get("optimize", 0)}
-    part("emulation").start(settings, lambda *finding: [each.record(*finding) for each in watchers], choices["root"])
+    part("emulation").start(settings, record)
     return part("emulation")
 
 
@@ -253,7 +260,11 @@ def main() -> None:
         parts.pop("timings", None)
     if "prints" in parts:
         part("prints")
-    if not choices["caller"].keys().isdisjoint(("text", "season")):
+    if "zone" in choices:
+        if (zone := sys.modules.get(ZONE_MODULE)) is None:
+            (zone := part("zone")).start(choices["zone"], choices["root"])
+        zone.recorders.append(record)
+    if "text" in choices["caller"]:
         emulation()
     if "watch" in parts:
         watchers.append(part("watch").Watcher(choices["root"]))

@@ -1,4 +1,4 @@
-"""Runs a user's script as the server's Python would, with the caller's date, and under `watch` and `emulation`.
+"""Runs a user's script as the server's Python would, with the caller's date, and under `watch`, `zone` and `emulation`.
 
 The arguments of `script_boot` are its settings, and then what `python` would be given.
 """
@@ -6,15 +6,26 @@ The arguments of `script_boot` are its settings, and then what `python` would be
 # ruff: noqa: PTH103, PTH107, PTH109, PTH123 - pathlib takes long to import
 
 import atexit
+import builtins
 import json
+import marshal
 import os
 import sys
 import time
 from collections.abc import Callable
+from importlib.util import MAGIC_NUMBER
 from types import ModuleType
 from typing import Any
 
 RECORD = ".edgora/record"
+_LIBRARY = json.__file__.rpartition("/json/")[0]
+_compile = compile
+
+
+def _load(name: str, source: bytes, magic: bytes, code: bytes) -> Any:
+    module = ModuleType(name)
+    exec(marshal.loads(code) if magic == MAGIC_NUMBER else _compile(source, f"<edgora {name}>", "exec"), vars(module))  # noqa: S102, S302 - our own code
+    return module
 
 
 def run(parts: dict[str, Any], run_main: Callable[..., None]) -> None:
@@ -25,9 +36,13 @@ def run(parts: dict[str, Any], run_main: Callable[..., None]) -> None:
     os.environ.pop("EDGORA_SALT", None)
     # Before version 11 of the rules, the sandbox's clock starts in 2000. To sleep there only sets it.
     time.sleep(max(0, int(os.environ.pop("EDGORA_TIME_MS", "0")) / 1000 - time.time()))
-    record = _watch(parts["watch"], root, settings) if "kinds" in settings else lambda *_: None
-    parts["emulation"].start(settings, record, root)
-    parts["emulation"].rewrite_scripts()
+    recorders: list[Any] = []
+    if "zone" in settings:
+        (zone := _load("zone", *parts["zone"])).start(settings["zone"], root)
+        recorders = zone.recorders
+    record = _watch(_load("watch", *parts["watch"]), root, settings) if "kinds" in settings else lambda *_: None
+    recorders.append(record)
+    _emulate(parts["emulation"], settings, record)
     sys.orig_argv, sys.modules["__main__"] = [name, *words], ModuleType("__main__")
     try:
         run_main(name, *words)
@@ -35,14 +50,39 @@ def run(parts: dict[str, Any], run_main: Callable[..., None]) -> None:
         raise
     except BaseException as error:
         trace = error.__traceback__
-        ours = globals(), run_main.__globals__, vars(parts["emulation"])
-        while trace and any(trace.tb_frame.f_globals is each for each in ours):
+        while trace and (
+            trace.tb_frame.f_globals is run_main.__globals__ or trace.tb_frame.f_code.co_filename.startswith("<edgora ")
+        ):
             trace = trace.tb_next
         if sys.excepthook is sys.__excepthook__:
             __import__("traceback").print_exception(error.with_traceback(trace))
         else:
             sys.excepthook(type(error), error.with_traceback(trace), trace)
         raise SystemExit(1) from None
+
+
+def _emulate(part: Any, settings: dict[str, Any], record: Any) -> None:
+    """Have `emulation` compile the script and its own modules, if they have one of its words. Few scripts need it."""
+    loaded: list[Any] = []
+
+    def emulation() -> Any:
+        if not loaded:
+            loaded.append(_load("emulation", *part))
+            loaded[0].start(settings, record)
+        return loaded[0]
+
+    def compiling(source: Any, filename: Any, mode: str, flags: int = 0, *rest: Any, **more: Any) -> Any:
+        path = os.fsdecode(filename)
+        is_own = "/site-packages/" not in path and not path.startswith(("<", "/proc/self/fd/6", _LIBRARY))
+        if is_own and mode == "exec" and not flags and isinstance(source, str | bytes):
+            text = source if isinstance(source, str) else source.decode("latin-1")
+            if any(word in text for word in settings["words"]):
+                return emulation().compiled(source, filename)
+        return _compile(source, filename, mode, flags, *rest, **more)
+
+    if "text" in settings:
+        emulation()
+    vars(builtins)["compile"] = compiling
 
 
 def _watch(watch: Any, root: str, settings: dict[str, Any]) -> Any:

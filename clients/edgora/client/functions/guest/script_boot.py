@@ -11,7 +11,7 @@ from importlib.util import MAGIC_NUMBER
 
 with open("tmp/.edgora", "rb") as file:
     parts = marshal.load(file)
-for name, (source, magic, code) in parts.items():
-    parts[name] = module = type(sys)(name)
-    exec(marshal.loads(code) if magic == MAGIC_NUMBER else compile(source, f"<edgora {name}>", "exec"), vars(module))
-parts["script"].run(parts, sys._getframe(1).f_globals["_run_main"])  # noqa: SLF001 - both runtimes have it
+source, magic, code = parts["script"]
+space = {}  # type: ignore[var-annotated]
+exec(marshal.loads(code) if magic == MAGIC_NUMBER else compile(source, "<edgora script>", "exec"), space)
+space["run"](parts, sys._getframe(1).f_globals["_run_main"])  # noqa: SLF001 - both runtimes have it
