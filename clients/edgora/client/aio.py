@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass
 from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Self, overload
+from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Self, overload
 
 import httpx2
 import msgspec
@@ -89,6 +89,7 @@ _TYPES = {
 @dataclass
 class _Asynchronous(Operations[Items, AsyncMap[Any], "AsyncModel", AsyncChannel, AsyncOffloaded]):
     maps: AsyncMaps
+    is_concurrent: ClassVar[bool] = True
 
     async def perform[T](self, steps: Flow[T]) -> T:
         result: T = await self.maps.run(steps)

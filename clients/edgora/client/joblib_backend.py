@@ -176,7 +176,8 @@ class Backend(joblib.ParallelBackendBase):  # type: ignore[misc]  # joblib has n
             inner = private(function, "function") if _is_sklearns_wrapper(function) else function
             if self._latest is None or self._latest[0] is not inner:
                 self._latest = inner, self._executor._captured(_portable(function), self._data or ())  # noqa: SLF001 - not for users
-            return self._executor._enqueue(self._latest[1], args, kwargs)  # noqa: SLF001 - not for users
+            # The clock decides whether an inner loop leaves, so that must not move the caller's generators.
+            return self._executor._enqueue(self._latest[1], args, kwargs, draws=not self._is_inner)  # noqa: SLF001 - not for users
         except Exception as error:  # this may be the executor's thread, where joblib would never hear of it
             failed = Future[Any]()
             failed.set_exception(error)

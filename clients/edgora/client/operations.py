@@ -10,7 +10,7 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterat
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, BinaryIO, Literal, cast
+from typing import TYPE_CHECKING, Any, BinaryIO, ClassVar, Literal, cast
 
 from edgora.client.account import quoting
 from edgora.client.account.orders import Order, Quote
@@ -20,7 +20,7 @@ from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import Batch, Outcome, runtime_for, single_call
+from edgora.client.functions.calls import Batch, Outcome, Seeds, runtime_for, single_call
 from edgora.client.functions.late_imports import note_not_repeated
 from edgora.client.generation.operations import Generation
 from edgora.client.generation.requests import MAX_TOKENS, TEMPERATURE, Messages, chat_request, speech_request
@@ -89,6 +89,8 @@ class Operations[ItemsT: Items, MapT, ModelT, ChannelT, OffloadedT](ABC):
     client: Any
     """An operation that consists of others calls this client's methods, which a subclass may have overridden."""
     timeout_s: float | None
+    is_concurrent: ClassVar[bool] = False
+    """Whether the caller's code goes on while an operation waits."""
 
     @abstractmethod
     def bound(self, deadline: Deadline | None) -> AbstractAsyncContextManager[None]:
@@ -262,6 +264,7 @@ class Operations[ItemsT: Items, MapT, ModelT, ChannelT, OffloadedT](ABC):
             runtime = runtime_for(self.limits.runtime, self.limits.cores)
             make = partial(single_call, function, args, keywords, runtime=runtime, unpickle=self.limits.unpickle)
             make = partial(make, accept_differences=self.limits.accept_differences)
+            make = partial(make, seeds=Seeds().draw() if self.is_concurrent else None)
             batch = await self.perform(in_thread(make))  # it reads packages
             batch.program.may_share = True  # the `run` of a subclass may not take `share`
             result = await self.outcome(self.client.run(batch.program))

@@ -77,7 +77,6 @@ from edgora.client.functions.settings import (
     assigned_settings,
     known_settings,
     logging_settings,
-    seeded_generators,
     unsent_settings,
     warning_settings,
 )
@@ -372,6 +371,11 @@ class Capture(pickle.Pickler):
         is_reset = self.mentions.has_call("seed", "setstate")
         return [(label, each) for label, each in self.used_up if not (is_reset and isinstance(each, random.Random))]
 
+    def may_draw(self) -> bool:
+        """Whether the code can reach `random`. Seeding that costs as much as a small call."""
+        can_import = self.mentions.has_name("__import__", "eval", "exec")
+        return bool(self.packages.modules or can_import or self.libraries & {"random", "statistics", "importlib"})
+
     def _unchangeable(self) -> Iterator[tuple[str, str, Sequence[object]]]:
         """Yield the values that a call must leave as they are, after the finding that it gets otherwise."""
         for _, value in self.generators():
@@ -379,12 +383,6 @@ class Capture(pickle.Pickler):
                 yield "drew", type(value).__name__, [value]
         if self._copied_arrays and (self.mentions.written or self.mentions.has_call(*_WRITE_IN_PLACE)):
             yield "copy", "", list({id(each): each for each in self._copied_arrays}.values())
-        if not (self.streams or self.mentions.has_call("seed")):
-            for name in sorted({name for variables in self._scripts() for name in seeded_generators(variables)}):
-                if name.partition(".")[0] in {*self.libraries, *self.packages.modules}:
-                    module = Call(calls.library, (name,))
-                    owner = Call(attrgetter("_inst" if name == "random" else "mtrand._rand"), (module,))
-                    yield "seeded", name, [owner]
 
     def _extras(self) -> Iterator[tuple[object, Call]]:
         """Yield what the code can see though it does not name it. A setting has a text as its name."""

@@ -215,18 +215,6 @@ def _resolve(path: _Path, variables: Mapping[str, Any], code: _Statements) -> tu
     return ".".join((root.__name__, *steps)) if isinstance(root, ModuleType) else "", root, steps
 
 
-def seeded_generators(variables: Mapping[str, Any]) -> Iterator[str]:
-    """Yield "random" or "numpy.random" if the top-level code of a module seeds that module's own generator."""
-    code = _top_level(variables)
-    for path in code.called:
-        if path[-1] == "seed":
-            with suppress(AttributeError):  # that line has not run
-                seed = reduce(getattr, path[1:], variables.get(path[0]))
-                for name in ("random", "numpy.random"):
-                    if name in sys.modules and seed == sys.modules[name].seed:
-                        yield name
-
-
 def _top_level(variables: Mapping[str, Any]) -> _Statements:
     """IPython keeps its cells in `_ih`."""
     texts = variables.get("_ih") or ["".join(linecache.getlines(variables.get("__file__") or ""))]
@@ -254,12 +242,11 @@ def _statements(text: str) -> _Statements:
                 (found.indexed if "[" in ast.unparse(node) else found.assigned).append(_path(node))
             case ast.Subscript(ctx=ast.Store() | ast.Del()):
                 found.indexed.append(_path(node))
-            case ast.Expr(ast.Call(function, args, keywords)):
+            case ast.Expr(ast.Call(function)):
                 path = (
                     (*_path(function.value), function.attr) if isinstance(function, ast.Attribute) else _path(function)
                 )
-                if args or keywords or path[-1] != "seed":  # a bare `seed()` fixes no numbers
-                    found.called.append(path)
+                found.called.append(path)
             case ast.ImportFrom(str(module), names, 0):
                 found.aliases.extend((each.asname or each.name, module, (each.name,)) for each in names)
             case ast.Assign([ast.Name(alias)], ast.Attribute() as origin):

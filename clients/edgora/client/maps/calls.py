@@ -7,7 +7,16 @@ from hashlib import sha256
 from typing import Any, NamedTuple
 
 from edgora.client.account.session import Session
-from edgora.client.functions.calls import CALL_MARK, Batch, Function, Outcome, runtime_for, size_of
+from edgora.client.functions.calls import (
+    CALL_MARK,
+    Batch,
+    Function,
+    Outcome,
+    Seeds,
+    runtime_for,
+    size_of,
+    without_seeds,
+)
 from edgora.client.functions.late_imports import note_not_repeated
 from edgora.client.limits import CHOICES, Limits, refuse_unknown
 from edgora.client.maps.sizing import Declared, Place, Sizer, Unit
@@ -87,7 +96,7 @@ class CallWork:
         if call.function.successor is not None:
             call = call._replace(function=call.function.successor)
         function, arguments = call
-        wanted, digest = _plan_key(function, arguments), sha256(arguments).digest()
+        wanted, digest = _plan_key(function, arguments), sha256(without_seeds(arguments)).digest()
         kind = function.name if wanted is None else f"{function.name} {hash(wanted)}"
         new_sizer = self._plans[wanted][0].new_sizer if wanted in self._plans else None
         if new_sizer and type(arguments) is not bytes:  # it has large values, for which only this item may fail
@@ -161,10 +170,12 @@ class CallWork:
 class FunctionWork(CallWork):
     """Its items are tuples of arguments, or what `read` has made of them."""
 
-    def __init__(self, function: Function, limits: Mapping[str, Any]) -> None:
+    def __init__(self, function: Function, limits: Mapping[str, Any], *, is_map: bool = False) -> None:
         super().__init__(limits)
         program = function.batch([], **limits).program  # raises Refused for a wrong limit
         self.function = function
+        self._seeds = Seeds(program.seed).draw(function.drawn_from) if is_map or program.seed is not None else None
+        """A map reads its items at no certain time. Each call of a channel draws for itself."""
         self.is_generator = function.is_generator
         self.name, self.fingerprint = function.name, f"{function.fingerprint} {program.is_verified}"
         if program.names_members:
@@ -183,7 +194,7 @@ class FunctionWork(CallWork):
     def read(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> Call | Exception:
         """Return an item with the arguments as they are now. If they cannot be sent, `units` raises why."""
         try:
-            return Call(*self.function.route(args, kwargs))
+            return Call(*self.function.route(args, kwargs, self._seeds or Seeds()))
         except Exception as error:
             return error
 
@@ -207,4 +218,4 @@ def function_work(
     manner: dict[str, Any] = {"runtime": runtime, "unpickle": limits.unpickle, "accepts_differences": accepts}
     function = Function(with_kwargs, packages, files, may_yield=for_channel, outputs=outputs, **manner)
     refuse_unknown(options, "a function", CHOICES, fix="its own keywords go into kwargs={...}")
-    return FunctionWork(function, replace(limits, max_cost=None).keywords(options))
+    return FunctionWork(function, replace(limits, max_cost=None).keywords(options), is_map=not for_channel)

@@ -12,7 +12,7 @@ from typing import Any, cast
 
 from edgora.client.account.session import Session
 from edgora.client.deadlines import Deadline
-from edgora.client.functions.calls import Function, Outcome, runtime_for
+from edgora.client.functions.calls import Function, Outcome, Seeds, runtime_for
 from edgora.client.maps.blocking import Map, Maps
 from edgora.client.maps.calls import Call, CallWork
 from edgora.client.maps.dask_tasks import is_dask_batch, run_dask_batch
@@ -171,14 +171,14 @@ class Executor(concurrent.futures.Executor):
         return function
 
     def _enqueue(
-        self, fn: Callable[..., Any] | Function, args: Sequence[Any], kwargs: Mapping[str, Any]
+        self, fn: Callable[..., Any] | Function, args: Sequence[Any], kwargs: Mapping[str, Any], *, draws: bool = True
     ) -> Future[Any]:
         future = Future[Any]()
         try:
             function = self._captured(fn)
             if awaited := list(_futures_in((tuple(args), dict(kwargs)), set())):
                 return self._after(awaited, function, (tuple(args), dict(kwargs)))
-            call = Call(*function.route(tuple(args), kwargs))
+            call = Call(*function.route(tuple(args), kwargs, Seeds() if draws else None))
         except Refused as error:  # where a process pool reports what it cannot pickle
             future.set_exception(error)
             return future
@@ -194,7 +194,7 @@ class Executor(concurrent.futures.Executor):
             raise BrokenExecutor(f"the executor has failed: {self._error}") from self._error
 
     def _after(self, awaited: Sequence[Future[Any]], function: Function, arguments: Any) -> Future[Any]:
-        future = Future[Any]()
+        future, seeds = Future[Any](), Seeds().draw(function.drawn_from)
         try:
             arguments = deepcopy(arguments, {id(each): each for each in awaited})
         except TypeError as error:
@@ -203,7 +203,8 @@ class Executor(concurrent.futures.Executor):
 
         def queue() -> None:
             try:
-                call = Call(*function.route(*deepcopy(arguments, {id(each): each.result() for each in awaited})))
+                args, kwargs = deepcopy(arguments, {id(each): each.result() for each in awaited})
+                call = Call(*function.route(args, kwargs, seeds))
                 with self._lock:
                     self._queued.append((call, future))
             except Exception as error:

@@ -128,9 +128,6 @@ class Lookups:
             case "drew":
                 detail = f"uses up a {printable(name)} that an earlier call got in the same state, so the values repeat"
                 return Difference(detail, "pass a seed or a list, and make it inside the function")
-            case "seeded":
-                detail = f"draws from {printable(name)}, and does not get the seed that your script gave to it"
-                return Difference(detail, "seed it inside the function")
             case "copy":
                 detail = "changes a memory map, or arrays that share memory, and a server has separate copies"
                 return Difference(detail, "return the values and write them at home, or pass copies")

@@ -184,6 +184,8 @@ class Program(Trusting):
         self.env = tuple(_variable(name, value) for name, value in (env or {}).items())
         self.entropy: tuple[int, int] | None = None
         """The salt of its random bytes and the Unix time of its clock in ms, if every input is to have the same."""
+        self.seeds = b""
+        """Those of a single call of a function. Like the salt, they are no part of its `identity`."""
         self.is_for_another = False
         """Whether it runs for somebody else, and so gets neither this machine's time zone nor its text conventions."""
         self.may_share = False
@@ -337,6 +339,8 @@ class Program(Trusting):
         if self.is_fresh:
             salt, time_ms = (0, _YEAR_2000_MS) if keys is None else self.entropy or fresh_entropy()
             env += (f"EDGORA_SALT={salt:032x}", f"EDGORA_TIME_MS={time_ms:015d}")
+        if self.seeds:
+            env += (f"EDGORA_SEEDS={self.seeds.hex()}",)
         if self.is_script:
             settings = (
                 IMPERSONAL if self.is_for_another else caller_settings() | zone_settings(is_native=bool(self.wanted))

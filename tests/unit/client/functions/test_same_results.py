@@ -74,6 +74,13 @@ def test_a_generator_goes_with_one_call_but_not_with_a_map(served, script, sourc
     assert served(single_call(user.f, (), {}))[0].unwrap() == user.f()
 
 
+def test_a_call_that_is_made_again_is_the_same_work_with_other_seeds(script):
+    user = script("import random\ndef f(): return random.random()")
+    one, other = (single_call(user.f, (), {}).program for _ in range(2))
+    assert one.fingerprint() == other.fingerprint()
+    assert one.seeds != other.seeds
+
+
 @pytest.mark.parametrize(
     ("part", "change"),
     [

@@ -320,6 +320,16 @@ def test_a_server_chooses_neither_an_estimators_function_nor_its_keywords(call, 
         call(lying)
 
 
+def test_numpys_generator_follows_from_the_callers(call):
+    def draws(seed):
+        np.random.seed(seed)  # noqa: NPY002 - what estimators draw from by default
+        return [call(lambda: np.random.rand(), verify=True) for _ in range(2)]  # noqa: NPY002, PLW0108 - as above
+
+    first = draws(1)
+    assert first == draws(1)
+    assert len({*first, *draws(2)}) == 4
+
+
 def test_a_native_run_has_the_callers_whole_time_zone(call):
     def hours():
         return [datetime.fromtimestamp(moment).hour for moment in (0, 1.5e9)], pd.Timestamp.fromtimestamp(1e9).hour

@@ -7,6 +7,7 @@ is the one call of `Client.call`.
 from edgora.client.functions.calls.function import Function, runtime_for
 from edgora.client.functions.calls.items import size_of, stages_of
 from edgora.client.functions.calls.outcomes import CALL_MARK, Batch, Outcome, RemoteTraceback
+from edgora.client.functions.calls.seeds import Seeds, without_seeds
 from edgora.client.functions.calls.single import single_call
 
 __all__ = [
@@ -15,8 +16,10 @@ __all__ = [
     "Function",
     "Outcome",
     "RemoteTraceback",
+    "Seeds",
     "runtime_for",
     "single_call",
     "size_of",
     "stages_of",
+    "without_seeds",
 ]

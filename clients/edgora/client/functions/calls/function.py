@@ -21,6 +21,7 @@ from edgora.client.files.values import LARGE_BYTES, uploads_of
 from edgora.client.functions.array_uses import array_among
 from edgora.client.functions.calls.items import LargeItem, named_stream, pickled, stages_of
 from edgora.client.functions.calls.outcomes import Batch
+from edgora.client.functions.calls.seeds import GENERATORS, Seeds
 from edgora.client.functions.capture import PROTOCOL, Capture, capture
 from edgora.client.functions.generators import note_sent
 from edgora.client.functions.guest.calls import ZONE_MODULE
@@ -139,6 +140,8 @@ class Function:
         self._late_wanted: Wanted | None = None
         """What such a successor asks of the environment."""
         self._has_arrays, self._has_diagnostics = first.has_arrays, first.has_diagnostics
+        self.drawn_from = _drawn_from(first)
+        """The generators that get a seed from the caller's."""
         first.keep_objects()
         if self._calls == "many":
             self._refuse_generators(first)
@@ -198,12 +201,14 @@ class Function:
         )  # later calls may bring the first
         return native
 
-    def route(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> tuple["Function", bytes]:
+    def route(
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None, seeds: Seeds | None = None
+    ) -> tuple["Function", bytes]:
         """Like `encode`, but a call that the sandbox cannot run goes to another `Function`. Return that one too."""
         try:
             if self._runtime is None:
                 self._require_no_numpy(args, kwargs or {})
-            return self, self.encode(args, kwargs)
+            return self, self.encode(args, kwargs, seeds)
         except NeedsNative as need:
             if self._runtime is not None:
                 raise
@@ -213,7 +218,7 @@ class Function:
             vars(native).update(_runtime=NATIVE, _cause=cause, _has_encoded=False)
             native._capture_function()  # noqa: SLF001 - of this class
             self._native = native
-        return self._native, self._native.encode(args, kwargs)
+        return self._native, self._native.encode(args, kwargs, seeds)
 
     def _require_no_numpy(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
         function: Any = self._function
@@ -253,10 +258,12 @@ class Function:
         """A name that changes with the function's code, constants, packages and files."""
         return self.batch([]).program.fingerprint()
 
-    def encode(self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None) -> bytes:
+    def encode(
+        self, args: tuple[Any, ...], kwargs: Mapping[str, Any] | None = None, seeds: Seeds | None = None
+    ) -> bytes:
         """Return one call as an item for `batch`. Raises Refused.
 
-        Another process gets the same bytes if it encodes the same calls in the same order.
+        Another process gets the same bytes if it encodes the same calls in the same order, apart from the `seeds`.
         """
         self._refuse(self.captured.differences)
         call, label = (args, dict(kwargs or {})), f"an argument of {self.name}"
@@ -272,7 +279,7 @@ class Function:
         generators = self.captured.generators() if self._is_called_once else []
         if not apart:
             note_sent(value for _, value in generators)
-            return pickle.dumps(call, PROTOCOL)
+            return pickle.dumps(call, PROTOCOL) + (seeds.take(self.drawn_from) if seeds else b"")
         with self._lock:
             last, whole = self._stages[-1].capture, list(call)
             item = capture(whole, label, last, is_item=not self._is_called_once, apart=apart)
@@ -280,6 +287,7 @@ class Function:
             generators += item.generators()
             self._has_arrays |= item.has_arrays
             self._has_diagnostics |= item.has_diagnostics
+            self.drawn_from = max(self.drawn_from, _drawn_from(item), key=len)
             if self._is_called_once:  # in a stage, so that the result can refer to the arguments
                 item = capture(whole, label, self._add_stage(item), is_item=True)
             elif item.classes or item.packages.modules != last.packages.modules:
@@ -291,6 +299,7 @@ class Function:
             self._factories |= item.mentions.factories
             stream = item.take(is_inline=self._is_channel)  # a channel's files are fixed when it opens
             encoded = bytes((0, item.has_arrays)) + len(self._stages).to_bytes(3) + pickled(named_stream(stream))
+            encoded += seeds.take(self.drawn_from) if seeds else b""
             values = {each.digest: each for each in stream if isinstance(each, InMemory)}
             earlier, self._latest_values = self._latest_values, set(values)
         if not values:
@@ -380,6 +389,8 @@ class Function:
         if zone := zone_settings(is_native=is_native) if items or is_resident else {}:
             names.append("zone")
         choices |= {"caller": self._settings} | zone | ({"optimize": sys.flags.optimize} if sys.flags.optimize else {})
+        if self._is_called_once and self.drawn_from:
+            choices["has seeds"] = True
         if self._unpickle:
             choices["unpickle"] = True
         if is_native and not _has_pyarrow():
@@ -453,6 +464,10 @@ class Function:
         code += [source.text.encode() for source in self.captured.sources]  # a large function travels as a file
         places = self._places or Places((), ())
         return Lookups([*code, *items], places.sent, places.start, outputs=places.output_places)
+
+
+def _drawn_from(captured: Capture) -> tuple[str, ...]:
+    return GENERATORS if captured.packages.modules else GENERATORS[: captured.may_draw()]
 
 
 @functools.lru_cache(maxsize=4)

@@ -1,6 +1,7 @@
 """Items, which are encoded calls, and the other bytes that a guest reads.
 
 An item is a plain pickle, or begins with a zero byte, a byte that says whether it has arrays, and three for its stages.
+Its seeds may follow it.
 """
 
 import io

@@ -9,6 +9,7 @@ from typing import Any
 from edgora.client.account.readers import MEMBERS
 from edgora.client.functions.calls.function import Function, runtime_for
 from edgora.client.functions.calls.outcomes import Batch, Outcome
+from edgora.client.functions.calls.seeds import Seeds
 from edgora.client.limits import CHOICES, LIMITS
 from edgora.client.programs.environments import SANDBOX, checked_choice
 from edgora.client.programs.program import checked_acceptance
@@ -26,6 +27,7 @@ def single_call(
     runtime: str | None = SANDBOX,
     unpickle: bool = False,
     accept_differences: bool | None = None,
+    seeds: Seeds | None = None,
 ) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
@@ -46,10 +48,15 @@ def single_call(
     captured, item = captured.route(args, kwargs)
     batch = captured.batch([item], **options)
     batch.program.chosen_runtime = asked
+    if batch.program.is_fresh:
+        batch.program.seeds = (seeds or Seeds()).take(captured.drawn_from)
 
     def native_repeat(outcome: Outcome) -> Batch | None:
-        successor = captured.successor_after(outcome.error)
-        return None if successor is None else successor.batch([item], **options)
+        if (successor := captured.successor_after(outcome.error)) is None:
+            return None
+        repeat = successor.batch([item], **options)
+        repeat.program.seeds = batch.program.seeds
+        return repeat
 
     return batch._replace(native_repeat=native_repeat)
 

@@ -223,6 +223,14 @@ def set_clock(unix_ms: int) -> None:
         time.sleep(max(0, unix_ms / 1000 - time.time()))  # only sets it forward
 
 
+def seed(item: bytes) -> None:
+    """The end of the item is from `calls.seeds.Seeds.take`."""
+    seeds = item[-1 - 8 * item[-1] : -1]
+    library("random").seed(int.from_bytes(seeds[:8]))
+    if seeds[8:] and "science" in parts and library("importlib.util").find_spec("numpy"):
+        library("numpy.random").seed(list(seeds[8:]))
+
+
 def load_function() -> None:
     """Load the function with all that goes with it, in the place of an earlier copy."""
     is_large = bool(made) and any(len(pieces) > 1 or len(pieces[0]) > 2**16 for pieces in streams)
@@ -250,6 +258,8 @@ def main() -> None:
     choices.update(chosen, root=os.getcwd().rstrip("/") + "/")  # noqa: PTH109 - pathlib takes long to import
     if len(items) == 1:  # no later call can change its result, so that needs no copy
         choices["is alone"] = True
+    if "has seeds" in choices:
+        items[0] += bytes.fromhex(os.environ.pop("EDGORA_SEEDS", ""))
     if "folders" in choices:
         part("files").prepare()
     if "EDGORA_REPEATABLE" not in os.environ:  # the sandbox, where a call runs that only prefers an environment
@@ -287,6 +297,8 @@ def answer(call: Any, item: bytes) -> Answer:
         if isinstance(call, BaseException):
             raise call
         args, kwargs = load(item)
+        if item[-1] != 46:  # a pickle ends with a full stop
+            seed(item)
         if "science" in parts and "is alone" in choices and "channel" not in parts and GUEST + "files" in sys.modules:
             part("files").remove_values()
         for watcher in watchers:
