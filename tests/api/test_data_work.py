@@ -108,7 +108,6 @@ def test_cores_are_reserved_and_paid(platform, edge):
     assert told(platform, events.ResultFiled)[0].fuel_used % (2 * FUEL_PER_MS) == 0
     assert max(used) == pytest.approx(2 / 3), "both seats, and the rest is for short tasks"
     assert list(edge.limited(cores=2, verify=True).map(lambda _: os.cpu_count(), "ab")) == [2, 2]
-    assert edge.call(lambda cores: cores, cores=99) == 99
     assert edge.limited(cores=2).call(lambda _: os.cpu_count(), 0, cores=1) == 1
 
     platform.told.clear()

@@ -145,7 +145,6 @@ def test_an_output_that_cannot_be_saved_costs_nothing_or_loses_nothing(platform,
     with pytest.raises(Refused, match="in the way") as refused:
         edge.call(lambda path: path.write_text("abc"), tmp_path / "taken", outputs=tmp_path)
     assert (refused.value.value, list(refused.value.files.values())) == (3, [b"abc"])
-    assert edge.call(lambda outputs: outputs, outputs=2) == 2
 
 
 def test_compiled_code_finds_absolute_paths_and_no_others(edge, tmp_path):

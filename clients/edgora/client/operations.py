@@ -251,14 +251,13 @@ class Operations[ItemsT: Items, MapT, ModelT, ChannelT, OffloadedT](ABC):
 
         Short calls that are made at the same time, from threads or asyncio, share a task.
 
-        Keywords go to the function, except for the limits `seconds`, `memory`, `max_cost` and `verify`, and those
-        below. The other keywords of `limited`, such as `deadline`, are limits too, unless the function accepts a
-        keyword of that name. For such a function, write `edge.limited(deadline=5).call(f, x)`.
+        Keywords go to the function, except for those of `limited` and those below. One that the function may take too
+        is refused: write `edge.limited(deadline=5).call(f, x)`, or `edge.call(functools.partial(f, deadline=5), x)`.
 
         packages: Installed packages to send besides those that the function is seen to use.
         files: Files and folders that it may read, as for a `Program`.
-        outputs: Files and folders that it writes, to be saved here. A function that accepts this keyword gets it instead.
-        seed: Makes the call repeat exactly, as for a `Program`. A function that accepts this keyword gets it instead.
+        outputs: Files and folders that it writes, to be saved here.
+        seed: Makes the call repeat exactly, as for a `Program`.
         """
         with fix_shown():
             runtime = runtime_for(self.limits.runtime, self.limits.cores)

@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime as dt
+import functools
 import importlib
 import os
 import re
@@ -274,11 +275,45 @@ def test_arguments_are_checked_before_a_task_is_made() -> None:
 
     with pytest.raises(TypeError, match="seconds"):
         single_call(wait, (), {})
-    with pytest.raises(Refused, match="seconds= is an option of call"):
-        single_call(wait, (), {"seconds": 3})
     with pytest.raises(Refused, match="an argument of wait cannot be sent"):
         single_call(wait, (generator(),), {})
     assert single_call(wait, (5,), {"seconds": 3, "unit": "ms"}).program.run_ms == 3000
+
+
+def passing_on(function):
+    return functools.wraps(function)(lambda *args, **kwargs: function(*args, **kwargs))  # noqa: PLW0108 - a wrapper
+
+
+@dataclass
+class Pause:
+    seconds: int = 0
+
+
+@pytest.mark.parametrize(
+    ("function", "keyword"),
+    [
+        (lambda seconds: seconds, "seconds"),
+        (lambda seed: seed, "seed"),
+        (lambda **options: options, "outputs"),
+        (dt.timedelta, "seconds"),
+        (Pause, "seconds"),
+        (functools.partial(Pause), "seconds"),
+        (functools.cache(lambda deadline: deadline), "deadline"),
+        (passing_on(lambda files: files), "files"),
+    ],
+)
+def test_a_keyword_that_could_be_the_functions_too_is_refused_and_both_fixes_work(function, keyword) -> None:
+    with pytest.raises(Refused, match=f"{keyword}= is an option of call") as refusal:
+        single_call(function, (), {keyword: 3})
+    assert f"partial(f, {keyword}=...)" in refusal.value.fix
+    fixed, own = functools.partial(function, **{keyword: 3}), {keyword: () if keyword in {"files", "outputs"} else 5}
+    single_call(fixed, (), own)
+    single_call(lambda: function(), (), own)  # noqa: PLW0108 - the fix
+
+
+def test_a_decorator_takes_no_keyword_that_its_function_refuses() -> None:
+    for function in (passing_on(lambda x: x), functools.cache(lambda x: x)):
+        assert single_call(function, (1,), {"seconds": 3}).program.run_ms == 3000
 
 
 def test_a_batch_stops_when_it_has_used_enough() -> None:

@@ -3,10 +3,9 @@
 import functools
 import inspect
 from annotationlib import Format
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
-from edgora.client.account.readers import MEMBERS
 from edgora.client.functions.calls.function import Function, runtime_for
 from edgora.client.functions.calls.outcomes import Batch, Outcome
 from edgora.client.functions.calls.seeds import Seeds
@@ -15,8 +14,9 @@ from edgora.client.programs.environments import SANDBOX, checked_choice
 from edgora.client.programs.program import checked_acceptance
 from edgora.wire.errors import Refused
 
-_OPTIONS = ("packages", "files", "seconds", "memory", "max_cost", "verify")
-"""The keywords that `call` takes for itself. One more would no longer reach the functions that get it today."""
+_OF_LIMITED = (*LIMITS, *CHOICES)
+_OPTIONS = (*_OF_LIMITED, "packages", "files", "outputs", "seed")
+"""The keywords that `call` takes for itself. One more would refuse the calls of functions that get it today."""
 
 
 def single_call(
@@ -31,16 +31,18 @@ def single_call(
 ) -> Batch:
     """Return the task of `Client.call`, whose `keywords` are its own options and the function's arguments together."""
     options = {name: keywords[name] for name in _OPTIONS if name in keywords}
-    for name in (*LIMITS, *CHOICES, "outputs", "seed"):
-        if name in keywords and not _accepts(function, name):
-            options[name] = keywords[name]
+    for name in options:
+        if _accepts(function, args, name):
+            own = (
+                f"edge.limited({name}=...).call(f, ...)" if name in _OF_LIMITED else f"call(lambda: f(...), {name}=...)"
+            )
+            fix = f"for the function, write call(functools.partial(f, {name}=...), ...); for call, write {own}"
+            raise Refused(f"{name}= is an option of call, and the function may take it too", field=name, fix=fix)
     kwargs = {name: value for name, value in keywords.items() if name not in options}
     asked = options.pop("runtime", None)
     runtime = runtime_for(runtime if asked is None else checked_choice(asked), options.get("cores"))
     if inspect.isfunction(function) or inspect.ismethod(function) or isinstance(function, functools.partial):
-        _check_arguments(function, args, kwargs, options)
-    if isinstance(servers := kwargs.get("servers"), str) and servers == MEMBERS:
-        options["servers"] = servers  # the function gets it too, but it may only take any keyword
+        _check_arguments(function, args, kwargs)
     packages, files, outputs = (options.pop(name, ()) for name in ("packages", "files", "outputs"))
     accepts = bool(checked_acceptance(options.get("accept_differences", accept_differences)))
     manner: dict[str, Any] = {"runtime": runtime, "unpickle": unpickle, "accepts_differences": accepts}
@@ -61,27 +63,27 @@ def single_call(
     return batch._replace(native_repeat=native_repeat)
 
 
-def _accepts(function: Callable[..., Any], keyword: str) -> bool:
+def _accepts(function: Callable[..., Any], args: tuple[Any, ...], keyword: str) -> bool:
+    """Whether the function could take this keyword after these arguments."""
+    if isinstance(function, functools.partial):
+        return keyword not in function.keywords and _accepts(function.func, (*function.args, *args), keyword)
     try:
-        inspect.signature(function, follow_wrapped=False).bind_partial(**{keyword: None})
+        signature = inspect.signature(function, follow_wrapped=False, annotation_format=Format.STRING)
+        signature.bind_partial(*args, **{keyword: None})
+        if keyword in signature.parameters:
+            return True
     except TypeError:
         return False
-    except ValueError, NameError:  # it has no signature, as `dict`, which takes any keyword
+    except ValueError, NameError:  # it has no signature, as `timedelta`
         pass
-    return True
+    inner = getattr(function, "__wrapped__", None)  # a decorator passes on what it does not name
+    return inner is None or _accepts(inner, (), keyword)
 
 
-def _check_arguments(
-    function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any], options: Iterable[str]
-) -> None:
+def _check_arguments(function: Callable[..., Any], args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> None:
     """Raise what Python would for arguments that do not fit, before the call is paid for."""
     try:
         signature = inspect.signature(function, follow_wrapped=False, annotation_format=Format.STRING)
     except ValueError:  # a partial of a built-in
         return
-    fixed = function.keywords if isinstance(function, functools.partial) else ()
-    for name in set(options).intersection(signature.parameters).difference(fixed):
-        if name not in signature.bind_partial(*args).arguments:
-            detail = f"{name}= is an option of call, and also a parameter of the function"
-            raise Refused(detail, field=name, fix=f"give the function's by position, or by partial(f, {name}=...)")
     signature.bind(*args, **kwargs)
