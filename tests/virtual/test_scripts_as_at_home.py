@@ -43,13 +43,16 @@ def test_each_run_has_its_own_secret_but_the_same_name(edge):
     assert program.fingerprint() == script(TOKEN).fingerprint() != script(TOKEN, seed=1).fingerprint()
 
 
-def test_a_script_has_the_callers_local_time(edge):
+def test_a_script_has_the_callers_local_time_and_sizes(edge):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("TZ", "Europe/Berlin")
         time.tzset()
-        result = edge.run(script(b"from datetime import datetime; print(*map(datetime.fromtimestamp, (0, 1.5e9)))"))
+        text = (
+            b"import datetime, struct; print(*map(datetime.datetime.fromtimestamp, (0, 1.5e9)), struct.calcsize('P'))"
+        )
+        result = edge.run(script(text))
     time.tzset()
-    assert result.stdout == b"1970-01-01 01:00:00 2017-07-14 04:40:00\n"
+    assert result.stdout == b"1970-01-01 01:00:00 2017-07-14 04:40:00 8\n"
 
 
 def test_a_seed_repeats_a_run_and_a_call(edge):

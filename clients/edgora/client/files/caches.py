@@ -2,7 +2,7 @@
 
 import re
 
-_CACHE_FOLDER = re.compile(r"(?i)(cache(s|_?dir|__)?|(^|/)joblib)/")
+_CACHE_FOLDER = re.compile(r"(?i)((?<![a-z])(py)?cache(s|_?dir|__)?|(^|/)joblib)/")
 """`functions.guest.watch` has it too."""
 
 

@@ -371,6 +371,10 @@ class Capture(pickle.Pickler):
         is_reset = self.mentions.has_call("seed", "setstate")
         return [(label, each) for label, each in self.used_up if not (is_reset and isinstance(each, random.Random))]
 
+    def has_structs(self) -> bool:
+        """Whether the code can lay out C types, which have other sizes in the sandbox."""
+        return self.mentions.has_call("cast") or not self.libraries.isdisjoint(("struct", "_struct"))
+
     def may_draw(self) -> bool:
         """Whether the code can reach `random`. Seeding that costs as much as a small call."""
         can_import = self.mentions.has_name("__import__", "eval", "exec")
@@ -565,7 +569,10 @@ class Capture(pickle.Pickler):
         owner = method.__self__
         if owner is None or isinstance(owner, ModuleType):
             self._need(method.__module__ or "builtins", method.__name__)
-            return NotImplemented
+            # A run replaces some functions in `os` and `io`, and pickle would fetch them from the modules below those.
+            front = {"posix": os, "_io": io}.get(method.__module__)
+            is_there = front is not None and getattr(front, method.__name__, None) is method
+            return (getattr, (front, method.__name__)) if is_there else NotImplemented
         # `random.randint` is a method of a hidden generator. A copy of that would give each task the same numbers.
         module = type(owner).__module__
         name: str = method.__name__

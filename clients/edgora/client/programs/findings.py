@@ -8,6 +8,7 @@ refused without a lookup.
 import os
 import posixpath
 import re
+import struct
 import sys
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -24,7 +25,7 @@ from edgora.foundation.decoding import prepared
 from edgora.foundation.systems import is_null_device, portable_path, shell_line
 from edgora.wire.errors import Refused
 
-LOOKUPS = ("argv", "folder", "listed", "missed", "pattern", "plot", "removed", "spelling", "variable", "zone")
+LOOKUPS = ("argv", "folder", "listed", "long", "missed", "pattern", "plot", "removed", "spelling", "variable", "zone")
 """The kinds of findings that concern the caller's surroundings."""
 RECORD = ".edgora/record"
 """The file in which a script's findings come back, if it has any. `guest.script` has it too."""
@@ -98,12 +99,13 @@ class Lookups:
                 elif kind == "folder":
                     found = _of_working_folder(name, stdout, log, is_shown=bool(is_own))
                 else:
-                    found = self._of_process(kind, name, stdout, is_own=bool(is_own))
+                    found = self._of_process(kind, name, is_own, stdout)
                 if found is not None:
                     return found
         return None
 
-    def _of_process(self, kind: str, name: str, stdout: bytes | None, *, is_own: bool) -> Difference | None:
+    def _of_process(self, kind: str, name: str, number: int, stdout: bytes | None) -> Difference | None:
+        is_own = bool(number)
         as_argument = "pass it with --env (env=)" if stdout is not None else "pass its value as an argument"
         match kind:
             case "variable" if not name:
@@ -120,6 +122,9 @@ class Lookups:
                 return Difference(f"removes or renames {printable(name)}, which stays as it is here", fix)
             case "zone":
                 return Difference(f"needs your time zone for {printable(name)}, which is not sent", _ZONE_FIX)
+            case "long" if number != struct.calcsize("l"):
+                detail = f"makes an array of the type {printable(name)!r}, whose items have another size in a task"
+                return Difference(detail, 'use "q" or "Q", which have 8 bytes everywhere, or "i" or "I", which have 4')
             case "spelling" if os.altsep:
                 detail = f"takes {printable(name)} apart, and a task's paths have no drives or backslashes"
                 return Difference(detail, "pass a Path, or write a relative path with forward slashes")

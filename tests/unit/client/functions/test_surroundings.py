@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from edgora import Refused
+from edgora.client.files.caches import is_cache
 from edgora.client.functions.calls import Function, single_call
 from edgora.client.functions.changes import ChangeWatch
 from edgora.client.programs.findings import Finding, Lookups
@@ -20,9 +21,11 @@ from unit.client.functions.test_same_results import pytestmark, script, served  
 # ruff: noqa: F811 - the fixtures
 
 START = """
-import argparse, calendar, configparser, getpass, glob, logging, os, shutil, sqlite3, sys, tempfile, time
+import argparse, array, calendar, configparser, getpass, gettext, glob, linecache, logging, os, shutil, sqlite3
+import struct, sys, tempfile, time
 from datetime import UTC, date, datetime
-from os import environ, getenv, getenv as read
+from os import access, environ, getcwd, getenv, getenv as read, listdir, stat
+from struct import iter_unpack
 from pathlib import Path
 NAME, PRICE, NOW = "SHOP_RATE", "{:>9n} euros", int(time.time())
 """
@@ -75,6 +78,15 @@ def choose_german(monkeypatch):
         ("return configparser.ConfigParser().read('data/a.txt')", "looks for data/a.txt"),
         ("return glob.glob('*/*.txt')", "looks for data/a.txt"),
         ("return os.listdir()", "lists a folder with"),
+        ("return listdir()", "lists a folder with"),
+        ("return getcwd()", "working folder"),
+        ("return access('data/a.txt', os.R_OK)", "looks for data/a.txt"),
+        ("return linecache.getline('data/a.txt', 1)", "looks for data/a.txt"),
+        ("stat('data/a.txt')", "looks for data/a.txt"),
+        ("os.readlink('data/a.txt')", "looks for data/a.txt"),
+        ("os.chdir('data')", "looks for data"),
+        ("return array.array('l', bytes(16)).tolist()", "array of the type 'l'"),
+        ("return bytes(array.array('L', [1]))", "array of the type 'L'"),
     ],
 )
 def test_a_run_that_has_missed_what_its_caller_has_raises_with_its_value(outcome, body, words):
@@ -104,6 +116,9 @@ def test_a_run_that_has_missed_what_its_caller_has_raises_with_its_value(outcome
         "print(os.getcwd(), os.path.abspath(x)); return '1/2'",
         "Path(name := str(time.time_ns())).exists(); Path(name).write_text(x); return os.remove(name)",
         "with tempfile.TemporaryDirectory() as d: Path(d, 'a').write_text(x); return os.listdir(d)",
+        "return struct.pack('blP', 1, 2**40, 3), list(iter_unpack('l', bytes(16))), struct.calcsize('<l')",
+        "return struct.Struct('@2N').size, memoryview(bytes(16)).cast('l').tolist(), array.array('q', bytes(8))",
+        "return gettext.gettext(x), __import__('mimetypes').guess_type('a.txt'), len(__import__('traceback').format_stack()) > 0",
         "Path('scratch').write_text(x); return os.remove('scratch')",
         "return sqlite3.connect(':memory:').execute('select 1').fetchall()",
     ],
@@ -187,6 +202,15 @@ def test_sent_files_have_their_times_and_the_folder_has_nothing_else(outcome):
 def test_a_removal_that_would_not_happen_at_home_is_refused(outcome, change):
     with pytest.raises(Refused, match=r"removes or renames data/a\.txt"):
         outcome(change, files="data").unwrap()
+
+
+def test_a_function_of_os_is_watched_as_the_callable_itself(served, outcome):
+    with pytest.raises(Refused, match="working folder"):
+        served(single_call(os.getcwd, (), {}))[0].unwrap()
+
+
+def test_only_a_folder_that_is_named_as_a_cache_may_be_lost():
+    assert list(map(is_cache, (".cache/a", "numba_cache/a", "a/__pycache__/b", "geocache/a"))) == [True] * 3 + [False]
 
 
 def test_a_package_that_misses_a_file_of_the_working_folder_is_noticed(tmp_path, monkeypatch):

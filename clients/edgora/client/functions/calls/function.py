@@ -140,6 +140,7 @@ class Function:
         self._late_wanted: Wanted | None = None
         """What such a successor asks of the environment."""
         self._has_arrays, self._has_diagnostics = first.has_arrays, first.has_diagnostics
+        self._has_structs = first.has_structs()
         self.drawn_from = _drawn_from(first)
         """The generators that get a seed from the caller's."""
         first.keep_objects()
@@ -287,6 +288,7 @@ class Function:
             generators += item.generators()
             self._has_arrays |= item.has_arrays
             self._has_diagnostics |= item.has_diagnostics
+            self._has_structs |= item.has_structs()
             self.drawn_from = max(self.drawn_from, _drawn_from(item), key=len)
             if self._is_called_once:  # in a stage, so that the result can refer to the arguments
                 item = capture(whole, label, self._add_stage(item), is_item=True)
@@ -391,6 +393,8 @@ class Function:
         choices |= {"caller": self._settings} | zone | ({"optimize": sys.flags.optimize} if sys.flags.optimize else {})
         if self._is_called_once and self.drawn_from:
             choices["has seeds"] = True
+        if self._has_structs and (items or is_resident):
+            choices["has structs"] = True
         if self._unpickle:
             choices["unpickle"] = True
         if is_native and not _has_pyarrow():

@@ -276,6 +276,8 @@ def main() -> None:
         zone.recorders.append(record)
     if "text" in choices["caller"]:
         emulation()
+    if "has structs" in choices:
+        emulation().use_struct_sizes()
     if "watch" in parts:
         watchers.append(part("watch").Watcher(choices["root"]))
     sys.stdout, sys.stderr = stdout, stderr

@@ -1,4 +1,4 @@
-"""Gives a run the caller's `sys.maxsize` and text conventions. Functions and scripts use it.
+"""Gives a run the caller's `sys.maxsize`, sizes of C types and text conventions. Functions and scripts use it.
 
 The sandbox's own functions refuse a size of more than 31 bits, so `sys.maxsize` cannot change there. The user's own
 code is compiled with the caller's number in its place.
@@ -6,10 +6,14 @@ code is compiled with the caller's number in its place.
 
 import ast
 import builtins
+import gc
 import io
 import os
+import struct
 import sys
+from functools import lru_cache
 from operator import attrgetter
+from types import MethodType
 from typing import Any
 
 _TAKE_A_SIZE = ("deque", "field_size_limit", "islice", "read", "replace", "split")
@@ -75,6 +79,38 @@ def _watched(value: Any) -> Any:
     if getattr(value, "__name__", "") == "show" and getattr(value, "__module__", None) == "matplotlib.pyplot":
         caller["record"]("plot")
     return value
+
+
+def use_struct_sizes() -> None:
+    """Give longs and pointers the caller's sizes, in the native formats of `struct` and `memoryview.cast`."""
+    pointer = "qQ" if caller["maxsize"] > 2**32 else "iI"
+    long = "iI" if "is_windows" in caller else pointer
+    if "codes" in caller or long + pointer == ("qQqQ" if sys.maxsize > 2**32 else "iIiI"):
+        return
+    caller["codes"] = codes = str.maketrans("lLnNP", long + pointer + pointer[1])
+
+    @lru_cache(maxsize=256)
+    def sized(form: Any) -> Any:
+        text = form.decode() if isinstance(form, bytes) else form
+        return text.translate(codes) if isinstance(text, str) and text[:1] not in "<>=!" else form
+
+    def call(plain: Any, form: Any, /, *args: Any, **kwargs: Any) -> Any:
+        return plain(sized(form), *args, **kwargs)
+
+    def begin(self: Any, format: Any) -> None:
+        of_struct["Struct"].__init__(self, sized(format))
+
+    def cast(view: memoryview, format: str, *args: Any, **kwargs: Any) -> Any:
+        return plain_cast(view, sized(format), *args, **kwargs)
+
+    of_struct, plain_cast = vars(struct).copy(), vars(memoryview)["cast"]
+    names = ("calcsize", "pack", "pack_into", "unpack", "unpack_from", "iter_unpack")
+    replaced: dict[str, Any] = {name: MethodType(call, of_struct[name]) for name in names}
+    replaced["Struct"] = type("Struct", (struct.Struct,), {"__init__": begin, "__module__": "_struct"})
+    for module in (struct, sys.modules["_struct"]):
+        vars(module).update(replaced)
+    gc.get_referents(vars(memoryview))[0]["cast"] = cast  # a class that is written in C refuses assignments
+    vars(sys)["_clear_internal_caches" if sys.version_info >= (3, 13) else "_clear_type_cache"]()
 
 
 def _use_text_defaults(default: str, line_end: str) -> None:

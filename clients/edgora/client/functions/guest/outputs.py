@@ -88,8 +88,8 @@ class Watcher:
 
     def _watched_stat(self, path: Any, **options: Any) -> os.stat_result:
         caller = sys._getframe(1)  # noqa: SLF001 - `inspect` takes long to import
-        if caller.f_code.co_filename == "<edgora watch>":  # it only passes the call on
-            caller = caller.f_back or caller
+        while caller.f_code.co_filename == "<edgora watch>" and caller.f_back:  # it only passes the call on
+            caller = caller.f_back
         callers = {frame.f_code.co_name for frame in (caller, caller.f_back or caller)}
         if not self._is_watching or callers & _INCIDENTAL or not isinstance(path, str | bytes | os.PathLike):
             return _stat(path, **options)

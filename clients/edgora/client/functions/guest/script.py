@@ -19,11 +19,17 @@ from typing import Any
 
 RECORD = ".edgora/record"
 _LIBRARY = json.__file__.rpartition("/json/")[0]
-_compile = compile
+_compile, _standard = compile, sys.modules.copy()
 
 
-def _load(name: str, source: bytes, magic: bytes, code: bytes) -> Any:
+def _import(name: str, *rest: Any) -> Any:
+    """Once the script has started, a file of its own may hide a module."""
+    return _standard.get(name) or __import__(name, *rest)
+
+
+def _load(name: str, source: bytes, magic: bytes, code: bytes, **variables: Any) -> Any:
     module = ModuleType(name)
+    vars(module).update(variables)
     exec(marshal.loads(code) if magic == MAGIC_NUMBER else _compile(source, f"<edgora {name}>", "exec"), vars(module))  # noqa: S102, S302 - our own code
     return module
 
@@ -67,7 +73,7 @@ def _emulate(part: Any, settings: dict[str, Any], record: Any) -> None:
 
     def emulation() -> Any:
         if not loaded:
-            loaded.append(_load("emulation", *part))
+            loaded.append(_load("emulation", *part, __builtins__=vars(builtins) | {"__import__": _import}))
             loaded[0].start(settings, record)
         return loaded[0]
 
@@ -76,6 +82,8 @@ def _emulate(part: Any, settings: dict[str, Any], record: Any) -> None:
         is_own = "/site-packages/" not in path and not path.startswith(("<", "/proc/self/fd/6", _LIBRARY))
         if is_own and mode == "exec" and not flags and isinstance(source, str | bytes):
             text = source if isinstance(source, str) else source.decode("latin-1")
+            if "struct" in text or ".cast(" in text:
+                emulation().use_struct_sizes()
             if any(word in text for word in settings["words"]):
                 return emulation().compiled(source, filename)
         return _compile(source, filename, mode, flags, *rest, **more)

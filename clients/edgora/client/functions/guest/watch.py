@@ -31,13 +31,23 @@ _CHANGES = {
 }
 """Audit events, each with its number of paths."""
 _GLOBS = ("glob.glob/2", "pathlib.Path.glob", "pathlib.Path.rglob")
-_EVENTS = frozenset(("open", "os.listdir", "os.scandir", "os.mkdir", "sqlite3.connect", *_GLOBS, *_CHANGES))
-_CACHE_FOLDER = r"(?i)(cache(s|_?dir|__)?|(^|/)joblib)/"
+_USES = {
+    "os.listdir": "list",
+    "os.scandir": "list",
+    "os.mkdir": "make",
+    "os.chdir": "look",
+    "os.chmod": "look",
+    "os.utime": "look",
+}
+_EVENTS = frozenset(("open", "sqlite3.connect", "array.__new__", *_USES, *_GLOBS, *_CHANGES))
+_CACHE_FOLDER = r"(?i)((?<![a-z])(py)?cache(s|_?dir|__)?|(^|/)joblib)/"
 _NATIVE_ROOT, _NATIVE_PACKAGES = "/proc/self/fd/4/", "/proc/self/fd/6"
 _IMPORTING = frozenset(("importlib", "_frozen_importlib", "_frozen_importlib_external", "zipimport"))
-_INCIDENTAL = _IMPORTING | {"linecache", "inspect", "tempfile", "zoneinfo", "gettext", "mimetypes", "glob"}
+_INCIDENTAL = _IMPORTING | {"inspect", "traceback", "warnings", "_py_warnings", "tempfile", "glob"}
 _INCIDENTAL_FUNCTIONS = frozenset(("realpath", "relpath", "glob", "rglob", "rmtree"))
 """Like those modules, they try several places of their own accord."""
+_SEARCHING_THE_SYSTEM = frozenset(("zoneinfo", "gettext", "mimetypes"))
+"""The absolute paths that they try are their own, and a relative one is their caller's."""
 _PASSING_ON = frozenset(("os", "posixpath", "pathlib", "collections", "_collections_abc", "getpass", "string"))
 """Other modules read variables for themselves, as argparse reads COLUMNS."""
 _ARGUMENT_PARSERS = frozenset(("argparse", "optparse", "fileinput", "click", "docopt", "fire"))
@@ -61,6 +71,8 @@ class _Callers:
             code, module = frame.f_code, str(frame.f_globals.get("__name__")).partition(".")[0]
             if code.co_filename == "<edgora script>":  # the runtime is only loading the script
                 self.modules.add("importlib")
+                break
+            if code.co_filename == "<edgora calls>" and code.co_name == "answer":  # the callable is a library's
                 break
             if code.co_filename.startswith("<edgora ") or not frame.f_globals.keys().isdisjoint(_OF_THE_SERVER):
                 self.has_ours |= code.co_filename != "<edgora watch>"
@@ -93,6 +105,27 @@ class _Entries:
         self._entries = iter(())
 
     __enter__, __exit__ = __iter__, close
+
+
+class _Tapped:
+    """Like a built-in function, it does not become a method in a class, and is pickled by its name."""
+
+    function: Any
+
+    def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
+        return self.function(*args, **kwargs)
+
+    def __reduce__(self) -> Any:
+        return vars(self)["__name__"]
+
+
+def _replace(module: ModuleType, name: str, function: Any) -> None:
+    plain, tapped = getattr(module, name), _Tapped()
+    vars(tapped).update(function=function, __name__=name, __qualname__=name, __module__=module.__name__)
+    setattr(module, name, tapped)
+    for supporters in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
+        if plain in supporters:
+            supporters.add(tapped)
 
 
 def _dated(status: Any, modified_ns: int) -> Any:
@@ -128,12 +161,10 @@ class Watcher:
             packages = os.path.dirname(os.readlink(_NATIVE_PACKAGES))
             self._of_the_system += f"{packages}/", f"{os.path.dirname(os.__file__)}/"
         sys.addaudithook(self._hear)
-        for name in ("stat", "lstat", "access"):  # they have no audit event
-            plain = self._tap(os, name, "look")
-            for supporters in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
-                if plain in supporters:
-                    supporters.add(getattr(os, name))
+        for name in ("stat", "lstat", "access", "readlink"):  # they have no audit event
+            self._tap(os, name, "look")
         self._tap(os, "getcwd", "folder")
+        self._tap(os, "getcwdb", "folder")
         self._hide_our_folders()
         sys.meta_path.append(self)
         self._tap_variables(set(variables or ()))
@@ -152,26 +183,18 @@ class Watcher:
             for function in _QUIET_IN_OPENCV:
                 self._tap(sys.modules["cv2"], function, "replace" if "write" in function else "look")
 
-    def _tap(self, module: ModuleType, name: str, use: str) -> object:
-        plain, watcher = getattr(module, name), self
+    def _tap(self, module: ModuleType, name: str, use: str) -> None:
+        plain = getattr(module, name)
 
-        class Tapped:
-            """Like a built-in function, it does not become a method in a class, and is pickled by its name."""
+        def tapped(*args: Any, **kwargs: Any) -> Any:
+            full = None
+            if self.is_listening and kwargs.get("dir_fd") is None:
+                full = self._note(use, args[0] if args else kwargs.get("filename", kwargs.get("path", ".")))
+            value = plain(*args, **kwargs)
+            is_as_sent = full in self._times and full not in self._touched and type(value) is os.stat_result
+            return _dated(value, self._times[full]) if is_as_sent and full else value
 
-            def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
-                full = None
-                if watcher.is_listening and kwargs.get("dir_fd") is None:
-                    full = watcher._note(use, args[0] if args else kwargs.get("filename", kwargs.get("path", ".")))
-                value = plain(*args, **kwargs)
-                is_as_sent = full in watcher._times and full not in watcher._touched and type(value) is os.stat_result
-                return _dated(value, watcher._times[full]) if is_as_sent else value
-
-            def __reduce__(self) -> str:
-                return name
-
-        setattr(module, name, tapped := Tapped())
-        vars(tapped).update(__name__=name, __qualname__=name, __module__=module.__name__)
-        return plain
+        _replace(module, name, tapped)
 
     def find_spec(self, name: str, path: object = None, _target: object = None) -> None:
         """As the last of `sys.meta_path`, it learns of each import that fails."""
@@ -199,23 +222,16 @@ class Watcher:
             place = self._locate(os.fsdecode("." if path is None else path) or "-")
             return place is not None and f"{place[1]}/".replace("//", "/") == self._root
 
-        class Listing:
-            def __call__(self, path: Any = None) -> Any:
-                return [name for name in listdir(path) if name not in hidden] if is_root(path) else listdir(path)
+        def listing(path: Any = None) -> Any:
+            return [name for name in listdir(path) if name not in hidden] if is_root(path) else listdir(path)
 
-        class Scanning:
-            def __call__(self, path: Any = None) -> Any:
-                return (
-                    _Entries(each for each in scandir(path) if each.name not in hidden)
-                    if is_root(path)
-                    else scandir(path)
-                )
+        def scanning(path: Any = None) -> Any:
+            return (
+                _Entries(each for each in scandir(path) if each.name not in hidden) if is_root(path) else scandir(path)
+            )
 
-        for plain, tapped in ((listdir, Listing()), (scandir, Scanning())):
-            vars(tapped).update(__name__=plain.__name__, __qualname__=plain.__name__, __module__="os")
-            vars(os)[plain.__name__] = tapped
-            if plain in os.supports_fd:
-                os.supports_fd.add(tapped)
+        _replace(os, "listdir", listing)
+        _replace(os, "scandir", scanning)
 
     def _tap_variables(self, given: set[str]) -> None:
         watcher, plain = self, vars(os)["_Environ"]
@@ -299,8 +315,11 @@ class Watcher:
         elif event == "sqlite3.connect":
             path = os.fsdecode(given[0]).removeprefix("file:").partition("?")[0].removeprefix(":memory:")
             self._note("connect", "" if "mode=memory" in os.fsdecode(given[0]) else path)
+        elif event == "array.__new__":
+            if given[0] in "lL" and (isinstance(given[1], bytes | bytearray) or not _Callers().has_package):
+                self.record("long", given[0], 8 if sys.maxsize > 2**32 else 4)
         else:
-            self._note("make" if event == "os.mkdir" else "list", "." if given[0] is None else given[0])
+            self._note(_USES[event], "." if given[0] is None else given[0])
 
     def _note(self, use: str, given: Any) -> str | None:
         """Return the full path, unless it is none of the task's."""
@@ -353,7 +372,8 @@ class Watcher:
         callers = _Callers()
         is_own = int(not callers.has_package)
         if use in {"look", "list", "pattern"}:
-            if not (callers.is_importing if use == "pattern" else callers.is_incidental):
+            is_searching = name[0] == "/" and not callers.modules.isdisjoint(_SEARCHING_THE_SYSTEM)
+            if not (callers.is_importing if use == "pattern" else callers.is_incidental or is_searching):
                 if exists:
                     self._found.add(("listed" if use == "list" else use, name, is_own))
                 elif full not in self._touched:
