@@ -74,7 +74,22 @@ def test_a_missed_variable_raises_with_the_paid_result_and_each_fix_works(edge):
     with pytest.raises(Refused, match="variable SHOP_RATE"):
         list(edge.map(script(RATE), [b"a", b"b"]))
     assert edge.run(script(RATE, env={"SHOP_RATE": "7"})).stdout == b"7\n"
-    assert edge.limited(accept_differences=True).run(script(RATE)).stdout == b"0\n"
+    with_home = script(RATE + b"; import pathlib; pathlib.Path.home()")
+    assert edge.limited(accept_differences=True).run(with_home).check().stdout == b"0\n"
+
+
+@pytest.mark.slow
+def test_the_fixes_work_for_a_function_that_takes_any_keyword(edge):
+    def write(**options):
+        return Path("sold.txt").write_text(options["text"])
+
+    with pytest.raises(Refused, match=r"sold\.txt") as raised:
+        edge.call(write, text="7")
+    assert "edge.limited(accept_differences=True)" in raised.value.fix
+    assert "call(lambda: f(...), outputs=...)" in raised.value.fix
+    assert edge.limited(accept_differences=True).call(write, text="7") == 1
+    edge.call(lambda: write(text="7"), outputs="sold.txt")
+    assert Path("sold.txt").read_text() == "7"
 
 
 def test_a_missed_file_raises_only_if_the_caller_has_it(edge):

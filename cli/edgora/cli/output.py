@@ -244,9 +244,14 @@ def refuse_dash(option: str) -> NoReturn:
     raise Refused(f"{flag} cannot be standard output here", field=option, fix=f"give {flag} a name")
 
 
+def for_commands(fix: str) -> str:
+    """Return a fix of the SDK as a user of the command line can follow it."""
+    return adapted(fix.replace("verify=False", "--no-verify"))
+
+
 def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
     """Print the error with its field and fix, and exit: with 2 if the input was refused, with 1 otherwise."""
-    fix = error.fix and adapted(error.fix)
+    fix = error.fix and for_commands(error.fix)
     if as_json:
         print_json(
             {
@@ -259,14 +264,15 @@ def fail(error: EdgoraError, *, as_json: bool) -> NoReturn:
                 }
             }
         )
+    detail = error.detail.replace(error.fix, fix) if error.fix and fix else error.detail
     where = f" [{error.field}]" if error.field else ""
     if error.code == "policy_failed":  # its traceback keeps its lines
-        for line in f"edgora: {error.detail}".split("\n"):
+        for line in f"edgora: {detail}".split("\n"):
             progress.print(line, soft_wrap=True, highlight=False)
     elif progress.is_terminal:
-        print_wrapped(progress, f"{error.detail}{where}", "edgora: ", style="red")
+        print_wrapped(progress, f"{detail}{where}", "edgora: ", style="red")
     else:  # one line, for grep
-        progress.print(f"edgora: {error.detail}{where}", soft_wrap=True)
+        progress.print(f"edgora: {detail}{where}", soft_wrap=True)
     if fix:
         progress.print(f"fix: {fix}", soft_wrap=True)
     bad_input = isinstance(error, Refused) and not isinstance(error, RuleRefused)

@@ -20,7 +20,7 @@ from edgora.client.channels.dispatch import Dispatcher
 from edgora.client.channels.packs import ClientAccess
 from edgora.client.deadlines import Deadline
 from edgora.client.files.transfer import in_thread
-from edgora.client.functions.calls import Batch, Outcome, Seeds, runtime_for, single_call
+from edgora.client.functions.calls import Batch, Outcome, Seeds, fixes_for, runtime_for, single_call
 from edgora.client.functions.late_imports import note_not_repeated
 from edgora.client.generation.operations import Generation
 from edgora.client.generation.requests import MAX_TOKENS, TEMPERATURE, Messages, chat_request, speech_request
@@ -270,7 +270,8 @@ class Operations[ItemsT: Items, MapT, ModelT, ChannelT, OffloadedT](ABC):
             outcome = batch.outcomes(result)[0]
             if isinstance(outcome.error, ImportError) and result.ticket.offer.runtime_kind.is_repeatable:
                 outcome = await self._repeated_natively(batch, result, outcome)
-        value: T = outcome.unwrap()
+        with fixes_for(function, args):
+            value: T = outcome.unwrap()
         return value
 
     async def _repeated_natively(self, batch: Batch, failed: Result, outcome: Outcome) -> Outcome:

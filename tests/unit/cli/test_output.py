@@ -42,6 +42,12 @@ def test_errors_and_progress_show_markup_as_it_is(capsys: pytest.CaptureFixture[
     assert "[[/red]]" in err
 
 
+def test_a_fix_names_the_commands_own_option(capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(typer.Exit):
+        fail(Refused("it differs; give verify=False", fix="give verify=False"), as_json=False)
+    assert capsys.readouterr().err == "edgora: it differs; give --no-verify\nfix: give --no-verify\n"
+
+
 def test_json_holds_the_same_text_without_commands(capsys: pytest.CaptureFixture[str]) -> None:
     print_json({"why": OBEYED})
     out = capsys.readouterr().out

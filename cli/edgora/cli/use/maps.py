@@ -10,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from edgora.cli.options import GenesisId, Json, KeyFile, NodeUrls
-from edgora.cli.output import CommandResult, cli_command, console, print_wrapped, progress
+from edgora.cli.output import CommandResult, cli_command, console, for_commands, print_wrapped, progress
 from edgora.cli.use.costs import telling_gas
 from edgora.cli.use.jobs import ProgramCommand, SubmitOptions, takes_job
 from edgora.cli.use.orders import FILES_SUFFIX
@@ -73,7 +73,7 @@ def map_folder(
             if isinstance(result, Exception):
                 failed[index] = {"file": str(files[index]), "error": str(result)}
                 told = f"{files[index]}: {result}" if not str(result).startswith(f"{files[index]} ") else str(result)
-                fix = result.fix if isinstance(result, Refused) else None
+                fix = result.fix and for_commands(result.fix) if isinstance(result, Refused) else None
                 print_wrapped(progress, f"{told}; fix: {fix}" if fix else told, style="red")
             else:
                 _save(result, out_dir / names[index])

@@ -104,7 +104,9 @@ class Places:
             fix = "to get a file, name it or its folder in outputs=; remove a scratch file, or make it with tempfile"
             unsaved.append((f"wrote {some(lost)}, which is not among its outputs", fix))
         for detail, fix in () if may_drop else unsaved:
-            raise Unfinished(f"{user} {detail}", field="outputs", fix=f"{fix}; or give accept_differences=True")
+            raise Unfinished(
+                f"{user} {detail}", field="outputs", fix=f"{fix}; or use edge.limited(accept_differences=True)"
+            )
 
 
 def without_report(written: Mapping[str, bytes]) -> dict[str, bytes]:

@@ -13,7 +13,7 @@ import sys
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from glob import iglob
+from glob import escape, iglob
 from itertools import islice
 from pathlib import Path, PurePath
 from typing import NamedTuple
@@ -33,6 +33,9 @@ _LONGEST_NAME, _MOST_NAMED = 1024, 20
 _MOST_FINDINGS = {"missed": 100_000, "listed": 100_000, "pattern": 1_000, "variable": 1_000, "deep pattern": 30}
 """A lookup takes time, and one with `**` may walk through the whole working folder."""
 _ABSOLUTE_PATH = re.compile(r"(?<![\w.:/<])/")
+_ACCEPTING_FIX = "; or use edge.limited(accept_differences=True)"
+"""`call` would refuse that keyword for a function that takes any."""
+_PICTURES = (".eps", ".gif", ".jpeg", ".jpg", ".pdf", ".png", ".svg", ".tif", ".tiff", ".webp")
 _ZONE_FIX = "name the zone, as by tz=ZoneInfo(...)"
 _INPUT_FIX = "send it with `edgora submit - --module SCRIPT --yes` (stdin=), or give none with < " + os.devnull
 _REMOVAL_FIX = "write a copy instead, or make it a function with outputs="
@@ -51,10 +54,11 @@ class Difference(NamedTuple):
     fix: str
     field: str = "function"
 
-    def refusal(self, user: str, *, is_script: bool = False) -> Refused:
-        accept = "--accept-differences (accept_differences=True)" if is_script else "accept_differences=True"
+    def refusal(self, user: str, *, is_script: bool = False, has_failed: bool = False) -> Refused:
+        """A run that `has_failed` for the difference would only fail again if that were accepted."""
+        accept = "; or give --accept-differences (accept_differences=True)" if is_script else _ACCEPTING_FIX
         field = "script" if is_script and self.field == "function" else self.field
-        return Refused(f"{user} {self.detail}", field=field, fix=f"{self.fix}; or give {accept}")
+        return Refused(f"{user} {self.detail}", field=field, fix=self.fix + ("" if has_failed else accept))
 
 
 def read_findings(given: object) -> list[Finding]:
@@ -92,7 +96,10 @@ class Lookups:
             if counts[kind] > most:
                 return Difference(f"looks for more than {most:,} names that it lacks", "send them in files=")
         written = {self._place(name) for kind, name, _ in findings if kind in {"wrote", "made"}}
+        has_picture = any(kind == "wrote" and name.lower().endswith(_PICTURES) for kind, name, _ in findings)
         for kind, name, is_own in findings:
+            if kind == "plot" and has_picture:
+                continue
             if len(name) <= _LONGEST_NAME and "\0" not in name:
                 if kind in {"missed", "listed", "pattern"}:
                     found = self._of_path(kind, name, written, is_own=bool(is_own))
@@ -129,7 +136,7 @@ class Lookups:
                 detail = f"takes {printable(name)} apart, and a task's paths have no drives or backslashes"
                 return Difference(detail, "pass a Path, or write a relative path with forward slashes")
             case "plot" if _has_screen():
-                return Difference("shows a plot, and a server has no screen", "save it with savefig instead")
+                return Difference("shows a plot, and a server has no screen", "leave out show(), and call savefig")
             case "drew":
                 detail = f"uses up a {printable(name)} that an earlier call got in the same state, so the values repeat"
                 return Difference(detail, "pass a seed or a list, and make it inside the function")
@@ -188,6 +195,8 @@ class Lookups:
                 if kind == "missed" or not (self._place(inner) in written or self._is_sent(inner, or_above=True)):
                     verb = "lists a folder with" if kind == "listed" else "looks for"
                     fix = self._fix(name, path, is_pattern=kind == "pattern")
+                    if kind == "missed" and (pattern := _pattern_of_similar(name, path)):
+                        fix += f"; for all such files, {self._fix(pattern, pattern, is_pattern=True)}"
                     return Difference(f"{verb} {printable(each)}, which is not sent", fix, "files")
         return None
 
@@ -226,6 +235,17 @@ class Lookups:
             return f"send it with {shell_line(*(word for each in sent for word in ('--file', each)))} (files=)"
         is_same = name.lstrip("/") == portable_path(PurePath(path))
         return f"send it with --file {path if is_same else f'{name}={path}'} (files=)"
+
+
+def _pattern_of_similar(name: str, path: str) -> str:
+    """Return "" unless there are more files like it. A run ends at the first that it misses, and each try is paid."""
+    given = PurePath(name)
+    if not given.suffix or given != PurePath(path):
+        return ""
+    is_below = not given.anchor and len(given.parts) > 1 and ".." not in given.parts
+    folder = PurePath(escape(given.parts[0]), "**") if is_below else PurePath(escape(str(given.parent)))
+    pattern = (folder / f"*{escape(given.suffix)}").as_posix()
+    return pattern if len(list(islice(iglob(pattern, recursive=True), 2))) > 1 else ""  # noqa: PTH207 - it never raises
 
 
 def _is_among(place: str, tops: Iterable[str]) -> bool:

@@ -37,6 +37,7 @@ from edgora.wire.tasks.module import Form, ModuleInfo, inspect, module_digest, s
 from edgora.wire.tasks.runtimes import CLASSIC, PAGE, PYTHON, PYTHON_PAGES, RUNTIMES, WASI
 
 __all__ = [
+    "HOME",
     "MAX_MODULE_FILE",
     "NO_INPUT",
     "Files",
@@ -57,6 +58,8 @@ _Listed = Sequence[tuple[str | None, Path]]
 _LIMITS = RUNTIMES[WASI]
 MAX_MODULE_FILE = 8 * _LIMITS.module_bytes
 """The largest module that is read at all. Debug data, which is not sent, can be most of a file."""
+HOME = "/tmp"  # noqa: S108 - the task's
+"""That of a Python run whose caller accepts differences. Without any, `Path.home()` raises."""
 _MAX_INLINE_STDIN = 256 * 1024
 """A larger stdin travels as a file: then it is uploaded once, and not with every attempt."""
 _KEY_BYTES, _SALT_BITS = 32, 128
@@ -342,6 +345,8 @@ class Program(Trusting):
         if self.seeds:
             env += (f"EDGORA_SEEDS={self.seeds.hex()}",)
         if self.is_script:
+            if self.accept_differences and not (self.is_for_another or any(each.startswith("HOME=") for each in env)):
+                env += (f"HOME={HOME}",)
             settings = (
                 IMPERSONAL if self.is_for_another else caller_settings() | zone_settings(is_native=bool(self.wanted))
             )

@@ -178,7 +178,7 @@ def require_as_at_home(result: Result, name: str, lookups: Callable[[], Lookups 
     try:
         known, log = lookups() if result.record else None, result.stderr.decode(errors="replace")
         if known and (difference := known.difference(read_findings(result.record), result.stdout, log)):
-            raise difference.refusal(name, is_script=True)
+            raise difference.refusal(name, is_script=True, has_failed=not result.ok)
     except Refused as refusal:
         vars(refusal)["result"] = result
         add_note(refusal, f"the run is paid: it is this error's `result`, and that of task {hex0x(result.task)[:14]}")

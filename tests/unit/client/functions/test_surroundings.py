@@ -1,5 +1,6 @@
 """A run that has met other surroundings than its caller's gives the right value or raises, and a harmless one is left alone."""
 
+import glob
 import locale
 import os
 import sys
@@ -94,7 +95,7 @@ def test_a_run_that_has_missed_what_its_caller_has_raises_with_its_value(outcome
     with pytest.raises(Refused, match=words) as raised:
         missed.unwrap()
     assert vars(raised.value)["value"] == missed.value
-    assert "accept_differences=True" in raised.value.fix
+    assert ("accept_differences=True" in raised.value.fix) == (missed.error is None)
     assert outcome(body, accept_differences=True).refusal is None
 
 
@@ -202,6 +203,30 @@ def test_sent_files_have_their_times_and_the_folder_has_nothing_else(outcome):
 def test_a_removal_that_would_not_happen_at_home_is_refused(outcome, change):
     with pytest.raises(Refused, match=r"removes or renames data/a\.txt"):
         outcome(change, files="data").unwrap()
+
+
+def test_a_run_whose_differences_are_accepted_has_a_home(outcome):
+    assert outcome("return Path.home().is_dir()", accept_differences=True).unwrap()
+
+
+@pytest.mark.parametrize(
+    ("paths", "pattern"), [(["a.csv", "b.csv"], "*.csv"), (["t/1/a.csv", "t/2/a.csv"], "t/**/*.csv")]
+)
+def test_the_fix_for_one_of_many_files_sends_them_all(outcome, paths, pattern):
+    for path in map(Path, paths):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text("7")
+    body = "return [Path(each).read_text() for each in x]"
+    with pytest.raises(Refused) as raised:
+        outcome(body, paths).unwrap()
+    assert f"files=glob.glob({pattern!r}, recursive=True)" in raised.value.fix
+    assert outcome(body, paths, files=glob.glob(pattern, recursive=True)).unwrap() == ["7", "7"]
+
+
+def test_a_plot_that_is_shown_is_refused_unless_it_is_saved_too(monkeypatch):
+    monkeypatch.setenv("DISPLAY", ":0")
+    assert "leave out show()" in Lookups().difference([Finding("plot", "", 1)]).fix
+    assert Lookups().difference([Finding("plot", "", 1), Finding("wrote", "a.png", 1)]) is None
 
 
 def test_a_function_of_os_is_watched_as_the_callable_itself(served, outcome):

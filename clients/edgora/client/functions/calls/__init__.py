@@ -8,7 +8,7 @@ from edgora.client.functions.calls.function import Function, runtime_for
 from edgora.client.functions.calls.items import size_of, stages_of
 from edgora.client.functions.calls.outcomes import CALL_MARK, Batch, Outcome, RemoteTraceback
 from edgora.client.functions.calls.seeds import Seeds, without_seeds
-from edgora.client.functions.calls.single import single_call
+from edgora.client.functions.calls.single import fixes_for, single_call
 
 __all__ = [
     "CALL_MARK",
@@ -17,6 +17,7 @@ __all__ = [
     "Outcome",
     "RemoteTraceback",
     "Seeds",
+    "fixes_for",
     "runtime_for",
     "single_call",
     "size_of",

@@ -34,7 +34,7 @@ from edgora.client.programs.caller_settings import caller_settings, zone_setting
 from edgora.client.programs.environments import NATIVE, SANDBOX, Wanted, checked_cores
 from edgora.client.programs.findings import Difference, Lookups
 from edgora.client.programs.guest_code import boot_script, module_text, part
-from edgora.client.programs.program import Files, Program, fresh_entropy, listed_files
+from edgora.client.programs.program import HOME, Files, Program, fresh_entropy, listed_files
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import MAX_FILES
 from edgora.wire.tasks.imports import IMPORTS
@@ -321,6 +321,8 @@ class Function:
     def _variables(self, last: _Stage) -> dict[str, str]:
         packages = last.capture.packages
         variables = {"PYTHONPATH": f"/{FOLDER}"} if packages.modules else {}
+        if self.accepts_differences:
+            variables["HOME"] = HOME
         if self._places and self._places.has_absolute:
             variables["EDGORA_ABSOLUTE_PATHS"] = "1"
         ahead = [

@@ -246,13 +246,13 @@ class Batch(NamedTuple):
             match entry:
                 case list([int(index), found]) if 0 <= index < len(outcomes):
                     findings = read_findings(found)
-                    refusal = functools.partial(self._refusal, index, findings)
+                    refusal = functools.partial(self._refusal, index, findings, has_failed=index in errors)
                     outcomes[index] = outcomes[index]._replace(findings=findings, refusal=refusal)
                 case _:
                     raise malformed("its findings belong to no call")
         return outcomes
 
-    def _refusal(self, place: int, findings: Sequence[Finding], log: str) -> Refused | None:
+    def _refusal(self, place: int, findings: Sequence[Finding], log: str, *, has_failed: bool) -> Refused | None:
         if self.lookups is None:
             return None
         found = self.lookups(self.items[place : place + 1]).difference(findings, log=log)
@@ -263,4 +263,4 @@ class Batch(NamedTuple):
             elif kind == "wrote" and not is_cache(name):
                 fix = "return its content; or remove it, or make it with tempfile"
                 found = Difference(f"writes {printable(name)}, and a channel returns no files", fix)
-        return found and found.refusal(self.program.name)
+        return found and found.refusal(self.program.name, has_failed=has_failed)

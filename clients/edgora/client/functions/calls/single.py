@@ -3,7 +3,7 @@
 import functools
 import inspect
 from annotationlib import Format
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from edgora.client.functions.calls.function import Function, runtime_for
@@ -12,6 +12,7 @@ from edgora.client.functions.calls.seeds import Seeds
 from edgora.client.limits import CHOICES, LIMITS
 from edgora.client.programs.environments import SANDBOX, checked_choice
 from edgora.client.programs.program import checked_acceptance
+from edgora.client.raising import add_note, contextmanager
 from edgora.wire.errors import Refused
 
 _OF_LIMITED = (*LIMITS, *CHOICES)
@@ -61,6 +62,19 @@ def single_call(
         return repeat
 
     return batch._replace(native_repeat=native_repeat)
+
+
+@contextmanager
+def fixes_for(function: Callable[..., Any], args: tuple[Any, ...]) -> Iterator[None]:
+    """Say how to follow a fix that names a keyword which `call` would refuse for this function."""
+    try:
+        yield
+    except Refused as error:
+        if error.fix and (name := error.field) in {"files", "outputs"} and _accepts(function, args, name):
+            way = f"the function may take {name}= too, so write call(lambda: f(...), {name}=...)"
+            error.fix += f"; {way}"
+            add_note(error, way)
+        raise
 
 
 def _accepts(function: Callable[..., Any], args: tuple[Any, ...], keyword: str) -> bool:
