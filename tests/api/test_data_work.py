@@ -215,6 +215,18 @@ def test_joblib_runs_an_unchanged_search_and_sends_its_data_once(platform, edge)
     assert file.size + sum(offer.input_octets for offer in offers(platform)) < 2 * rows.nbytes
 
 
+def test_a_search_under_a_seed_of_numpy_repeats(edge):
+    rows, labels = datasets.make_classification(60, random_state=0)
+    search = model_selection.RandomizedSearchCV(linear_model.SGDClassifier(), {"alpha": [1e-3, 0.1]}, n_iter=2, cv=2)
+    scores = []
+    for _ in range(2):
+        np.random.seed(0)  # noqa: NPY002 - what estimators draw from by default
+        with joblib.parallel_config(backend="edgora", n_jobs=2):
+            search.set_params(scoring="roc_auc").fit(rows, labels)
+        scores.append([*search.cv_results_["mean_test_score"], *search.best_estimator_.coef_[0]])
+    assert scores[0] == scores[1]
+
+
 def test_joblib_gives_each_call_its_own_data_and_passes_failures_on(edge):
     def bump(counts, at):
         counts[at] += 1

@@ -63,7 +63,7 @@ class _Function:
     def __call__(self, /, *args: Any) -> Any:
         return self._function(*args)
 
-    def __reduce__(self) -> str:
+    def __reduce__(self) -> Any:
         return self.__name__
 
 
