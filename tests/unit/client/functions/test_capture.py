@@ -89,9 +89,12 @@ def test_a_memory_error_fails_the_task_so_that_any_engine_certifies_it_and_the_a
     function = Function(lambda size: len(bytes(size)))
     batch = function.batch([function.encode((size,)) for size in (2**62, 3)])
     stdout = run(batch.program, status=OUT_OF_MEMORY)
+    delivery = SimpleNamespace(executor=0, has_differed=False, doubted_prints=())
     for code in (ResultCode.MEMORY, ResultCode.TRAP):
         failed, other = batch.outcomes(
-            SimpleNamespace(code=code, exit_status=OUT_OF_MEMORY, stdout=stdout, stderr=b"", files={})
+            SimpleNamespace(
+                code=code, exit_status=OUT_OF_MEMORY, stdout=stdout, stderr=b"", files={}, delivery=delivery
+            )
         )
         assert (type(failed.error), other.value) == (MemoryError, 3)
 
