@@ -184,7 +184,7 @@ class Task:
     claims_time: bool | None = None
     """While the task is DONE, whether its executor asks to be paid by processor time instead of fuel."""
     earned: Wei = "0"
-    """The part of `amount` that goes to the executor and the source. It is 0 if other servers have outvoted the executor."""
+    """The wei of `amount` that go to the executor and the source. It is 0 if other servers have outvoted the executor."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
