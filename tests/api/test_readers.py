@@ -248,7 +248,9 @@ async def test_the_limit_outlasts_a_plan_a_functions_keywords_and_a_node_that_na
         if path.endswith("/info"):
             body["rules"]["version"] = 3
 
-    assert single_call(lambda **_: 0, (), {"servers": "members"}).program.servers == "members"
+    assert single_call(lambda: 0, (), {"servers": "members"}).program.servers == "members"
+    with pytest.raises(Refused, match="the function may take it too"):
+        single_call(lambda **_: 0, (), {"servers": "members"})
     async with consortium() as platform:
         user = user_of(platform)
         await user.run(Program(WASM), await user.limited(servers="members").plan(Program(WASM)))

@@ -26,9 +26,11 @@ from pathlib import Path
 import joblib
 import numpy as np
 import pandas as pd
+import pyarrow as pa
 import pytest
 from msgspec import structs
 from PIL import Image
+from pyarrow import parquet
 from scipy import optimize
 from sklearn import base, datasets, ensemble, model_selection, svm
 
@@ -285,7 +287,26 @@ def test_libraries_measure_real_durations_and_their_results_pass_the_check(edge)
 def test_data_with_the_name_of_a_duration_comes_back_exactly(edge):
     for count in (3, 100_000):  # the second does not fit the log
         table = pd.DataFrame({"fit_time": np.linspace(0, 1, count), "score_time": "long"})
-        pd.testing.assert_frame_equal(edge.call(lambda given: [given, {"fit_time": 7}], table)[0], table)
+        pd.testing.assert_frame_equal(edge.call(lambda given: [given, search()], table)[0], table)
+
+
+def test_without_a_search_a_field_with_the_name_of_a_duration_is_checked(edge):
+    with pytest.raises(ProgramFailed, match="different results"):
+        edge.call(lambda: {"fit_time": time.perf_counter()})
+
+
+@pytest.mark.parametrize("read", [parquet.read_table, pa.memory_map])
+def test_a_file_that_c_code_misses_is_noticed(edge, tmp_path, monkeypatch, read):
+    def has(name):
+        with suppress(FileNotFoundError):
+            return bool(read(name))
+        return False
+
+    monkeypatch.chdir(tmp_path)
+    assert edge.call(has, "t.parquet") is False
+    Path("t.parquet").touch()
+    with pytest.raises(Refused, match=r"looks for t\.parquet"):
+        edge.call(has, "t.parquet")
 
 
 def test_an_archive_and_a_page_have_the_date_at_which_the_task_began(edge):
@@ -470,9 +491,9 @@ def in_channel(platform, function, *items, **how):
 def test_another_server_repeats_each_native_segment_and_a_warning_says_if_prints_differ(platform, caplog, say):
     def noisy(number):
         say(number)
-        return np.random.default_rng().random(), {"fit_time": time.perf_counter()}
+        return np.random.default_rng().random(), model_selection.cross_validate(Sleeper(), np.ones((4, 1)), cv=2)
 
-    assert all(timed["fit_time"] > 0 for _, timed in in_channel(platform, noisy, 1, 2, 3))
+    assert all(min(timed["fit_time"]) > 0 for _, timed in in_channel(platform, noisy, 1, 2, 3))
     assert ("vouches for what task" in caplog.text) == (say is chatter)
     executors = [filed.executor for filed in told(platform, events.ResultFiled)]
     assert len(set(executors)) == len(executors) == 2

@@ -51,6 +51,8 @@ def test_a_script_has_the_callers_local_time_and_sizes(edge):
             b"import datetime, struct; print(*map(datetime.datetime.fromtimestamp, (0, 1.5e9)), struct.calcsize('P'))"
         )
         result = edge.run(script(text))
+        query = b"import sqlite3; print(*sqlite3.connect('').execute(\"select time(0, 'unixepoch', 'localtime')\"))"
+        assert edge.run(script(query)).stdout == b"('01:00:00',)\n"
     time.tzset()
     assert result.stdout == b"1970-01-01 01:00:00 2017-07-14 04:40:00 8\n"
 

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from rich.table import Table
 
 from edgora.cli.options import parse_pairs
-from edgora.cli.output import COLUMNS, build_table, progress, sanitise
+from edgora.cli.output import COLUMNS, build_table, for_commands, progress, sanitise
 from edgora.cli.use.jobs import SubmitOptions
 from edgora.cli.use.orders import read_input, read_module
 from edgora.client import Plan, Program, Result
@@ -153,7 +153,7 @@ class Saved(NamedTuple):
             "cost_wei": str(result.cost),
             "output_octets": len(result.stdout),
             "reason": result.reason,
-            "fix": result.fix or None,
+            "fix": for_commands(result.fix) or None,
             "exit_status": result.exit_status,
             "attempts": result.attempts,
             "seconds": result.seconds,

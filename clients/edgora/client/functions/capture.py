@@ -55,7 +55,7 @@ from edgora.client.functions.imports import (
     not_installed,
     origin_of,
 )
-from edgora.client.functions.locales import locale_differences, require_no_local_sql
+from edgora.client.functions.locales import locale_differences
 from edgora.client.functions.opaque import Opaque, part_of
 from edgora.client.functions.packages import Packages
 from edgora.client.functions.reducers import (
@@ -280,7 +280,7 @@ class Capture(pickle.Pickler):
                 elif isinstance(name, str) or self._can_send(extra):  # a setting must go
                     self._dump_with_variables((calls.same, _IMPORTED, extra), name if isinstance(name, str) else label)
             if not extras:
-                self._check(label)
+                self._check()
                 break
         if self.has_arrays and any(changed := changed_numpy_settings()):
             self._dump_with_variables((calls.same, _IMPORTED, Call(calls.set_numpy, changed)), "the settings of numpy")
@@ -353,13 +353,11 @@ class Capture(pickle.Pickler):
             return may_add_packages and isinstance(refusal, NeedsNative)
         return may_add_packages or trial.packages.modules == self.packages.modules
 
-    def _check(self, label: str) -> None:
+    def _check(self) -> None:
         for name, refusal in self._sent.left_out.items():
             if name not in self.spared and self.mentions.may_reach(name):
                 raise refusal
         self.differences += locale_differences(self.mentions, self.libraries)
-        if not self.packages.is_native:
-            require_no_local_sql((*self.mentions.texts, *self.texts), self.libraries, label)
         standard = self.libraries | ({"codecs"} if self.mentions.has_call("encode", "decode", "open") else set())
         setters = (unsent_settings(each, self.packages.modules, standard) for each in self._scripts())
         for setter in sorted(set().union(*setters)):

@@ -1,23 +1,15 @@
-"""Finds code that depends on the locale, or on SQLite's local time. C code reads both, where a run cannot be watched."""
+"""Finds code that depends on the locale. That is set in the C library, where a run cannot be watched."""
 
 import locale
 import re
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 
-from edgora.client.functions.imports import COMPUTED, Mentions, NeedsNative
-from edgora.client.programs.caller_settings import zone_identity
+from edgora.client.functions.imports import COMPUTED, Mentions
 from edgora.client.programs.findings import Difference
 
 _NAMES_IN_DATES = re.compile(r"%[-^#]?[aAbBchprxX]")
 _LOCAL_NUMBER = re.compile(r"^(.?[<>=^])?[-+ z#\d.]*n$|:(.?[<>=^])?[-+ z#\d.]*(\{\w*\}[.\d]*)*n\}")
 """The format `n`, alone or in a field."""
-_LOCAL_TIME_IN_SQL = re.compile(r"""(?i)^localtime$|,\s*['"](localtime|utc)['"]""")
-
-
-def require_no_local_sql(texts: Iterable[str], libraries: Collection[str], user: str) -> None:
-    """For code in the sandbox, whose C library knows only UTC. Raises NeedsNative."""
-    if "sqlite3" in libraries and zone_identity() and any(map(_LOCAL_TIME_IN_SQL.search, texts)):
-        raise NeedsNative(f"{user} asks SQLite for local time, and the sandbox's is UTC")
 
 
 def locale_differences(code: Mentions, libraries: Collection[str]) -> Iterator[Difference]:

@@ -10,7 +10,7 @@ from typing import Any
 
 from edgora.client.files import LocalFile
 from edgora.client.functions.imports import Import, NeedsNative, Uses, check_import, not_installed, origin_of, uses_of
-from edgora.client.functions.locales import locale_differences, require_no_local_sql
+from edgora.client.functions.locales import locale_differences
 from edgora.client.functions.packages import FOLDER, Packages, import_fuel
 from edgora.client.programs.environments import NATIVE
 from edgora.client.programs.program import NO_INPUT, Program, read_file
@@ -66,8 +66,6 @@ def _own_modules(script: Path, packages: Packages, *, accepts_differences: bool)
         libraries = {statement.module.partition(".")[0] for statement in uses.imports}
         for difference in () if accepts_differences else locale_differences(uses.mentions, libraries):
             raise difference.refusal(file.name, is_script=True)
-        if not packages.is_native:
-            require_no_local_sql(uses.mentions.texts, libraries, file.name)
         may_find_more |= any(path.startswith("sys.path") for path in uses.paths)
         for statement in uses.imports:
             if _is_beside(statement, folder):

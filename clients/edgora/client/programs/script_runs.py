@@ -27,7 +27,7 @@ _sources = WeakKeyDictionary[LocalFile, list[bytes]]()
 def runner() -> LocalFile:
     """It is a file, and public, so that a server gets it once, and not with each run of a map."""
     parts = {}
-    for name in ("emulation", "watch", "zone", "script"):
+    for name in ("emulation", "watch", "zone", "sql_time", "script"):
         _, magic, code = part(name, is_native=False)
         parts[name] = bare_source(name), magic, code and zlib.decompress(code)  # or each run would pay for that
     return LocalFile.of_bytes(marshal.dumps(parts, _MARSHAL_VERSION), public=True)

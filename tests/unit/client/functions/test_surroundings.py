@@ -3,10 +3,12 @@
 import glob
 import locale
 import os
+import sqlite3
 import sys
 import time
-from contextlib import nullcontext
+from contextlib import closing, nullcontext
 from datetime import UTC, datetime, timedelta
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -179,9 +181,25 @@ def test_a_package_that_is_imported_ahead_finds_the_callers_zone(served, script,
     assert served(batch)[0].unwrap() == (1, -3600)
 
 
-def test_sqlite_is_not_asked_for_local_time_in_the_sandbox(outcome):
-    with pytest.raises(Refused, match="asks SQLite for local time"):
-        outcome("return sqlite3.connect(':memory:').execute(\"select time('now', 'localtime')\").fetchall()")
+@pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
+def test_sqlite_has_the_callers_local_time(outcome, monkeypatch, zone):
+    monkeypatch.setenv("TZ", zone)
+    time.tzset()
+    values = "1092941466, 'unixepoch'", "'2027-01-10 23:30:00.25'", "'2027-07-01 12:00+05:00'", "2451545.0", "'no date'"
+    modifiers = (
+        "'LocalTime'",
+        "'utc'",
+        "'localtime', 'start of day', 'utc'",
+        "'+6 months', 'subsec', 'localtime', 'localtime'",
+        "'-1 day'",
+    )
+    starts = "date(", "time(", "datetime(", "julianday(", "unixepoch(", "strftime('%j %H:%M:%f', "
+    columns = ", ".join(f"{start}{value}, {each})" for start, value, each in product(starts, values, modifiers))
+    body = "base = sqlite3.connect(''); base.execute(x); return base.execute('select * from v').fetchone()"
+    with closing(sqlite3.connect("")) as base:
+        assert (
+            outcome(body, f"create view v as select {columns}").unwrap() == base.execute(f"select {columns}").fetchone()
+        )
 
 
 @pytest.mark.parametrize("accepts", [False, True])

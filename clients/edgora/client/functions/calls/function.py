@@ -379,7 +379,7 @@ class Function:
         if any(b"guest.states" in each for each in pieces) or common or own:
             names.append("states")
         if self.offload_choices or not self.accepts_differences:
-            names.append("watch")
+            names += ["watch"] if is_native else ["watch", "sql_time"]
         choices = dict(self._places.choices) if self._places else {}
         # Without calls it only gives a map its name, which must stay the same while the outputs fill.
         has_outputs = "outputs" in choices and bool(items) and not has_run

@@ -270,6 +270,8 @@ def main() -> None:
         parts.pop("timings", None)
     if "prints" in parts:
         part("prints")
+    if "timings" in parts:
+        part("timings").watch_timers()
     if "zone" in choices:
         if (zone := sys.modules.get(ZONE_MODULE)) is None:
             (zone := part("zone")).start(choices["zone"], choices["root"])
@@ -279,7 +281,7 @@ def main() -> None:
     if "has structs" in choices:
         emulation().use_struct_sizes()
     if "watch" in parts:
-        watchers.append(part("watch").Watcher(choices["root"]))
+        watchers.append(part("watch").Watcher(choices["root"], part))
     sys.stdout, sys.stderr = stdout, stderr
     if len(items) > 1:
         part("packs").Pack(stop_ns, stop_bytes).run(items, writes=writes)

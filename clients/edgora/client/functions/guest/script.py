@@ -46,7 +46,7 @@ def run(parts: dict[str, Any], run_main: Callable[..., None]) -> None:
     if "zone" in settings:
         (zone := _load("zone", *parts["zone"])).start(settings["zone"], root)
         recorders = zone.recorders
-    record = _watch(_load("watch", *parts["watch"]), root, settings) if "kinds" in settings else lambda *_: None
+    record = _watch(parts, root, settings) if "kinds" in settings else lambda *_: None
     recorders.append(record)
     _emulate(parts["emulation"], settings, record)
     sys.orig_argv, sys.modules["__main__"] = [name, *words], ModuleType("__main__")
@@ -93,9 +93,14 @@ def _emulate(part: Any, settings: dict[str, Any], record: Any) -> None:
     vars(builtins)["compile"] = compiling
 
 
-def _watch(watch: Any, root: str, settings: dict[str, Any]) -> Any:
+def _watch(parts: dict[str, Any], root: str, settings: dict[str, Any]) -> Any:
     """Return what takes a finding. The record is written when the script ends."""
-    watcher, plain_exit = watch.Watcher(root, settings["variables"]), os._exit
+    loaded: dict[str, Any] = {}
+
+    def load(name: str) -> Any:
+        return loaded.get(name) or loaded.setdefault(name, _load(name, *parts[name]))
+
+    watcher, plain_exit = load("watch").Watcher(root, load, settings["variables"]), os._exit
 
     def write_record() -> None:
         watcher.is_listening = False

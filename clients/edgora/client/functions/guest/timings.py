@@ -4,23 +4,41 @@ A server encodes NaN in their place and sends them beside its prints. The caller
 """
 
 import json
+import sys
+import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from math import nan
-from types import FunctionType, ModuleType
+from types import FunctionType, ModuleType, SimpleNamespace
 from typing import Any
 
 from edgora.client.functions.guest.calls import PLAIN, library, parts, to_json
 
 _NAMES = ("refit_time_", *(f"{of}{step}_time" for of in ("", "mean_", "std_") for step in ("fit", "score")))
+_TIMERS = ("sklearn.model_selection._validation", "scipy.optimize._trustregion_constr.minimize_trustregion_constr")
+"""The modules that measure them. In a run that has used neither, a field of such a name is the user's data."""
+_unused: set[str] = set()
 _LEAVES = PLAIN | {int, bytes}
 _MOST_PARTS = 20_000
 """So much of a result is searched, from its top down, so that a large one costs no more time."""
 _NUMBER_BYTES = 26
 _room = [750_000]
 """What is left of the log for them. A duration beyond it stays in the value, so none is ever lost."""
+
+
+def watch_timers() -> None:
+    """Note when one of them reads the clock. One that is imported later counts as used."""
+
+    def read(name: str) -> float:
+        _unused.discard(name)
+        return time.time()
+
+    for name in filter(sys.modules.__contains__, _TIMERS):
+        _unused.add(name)
+        vars(sys.modules[name])["time"] = SimpleNamespace(**vars(time) | {"time": partial(read, name)})
 
 
 def _places(value: object, most: int | None) -> Iterator[tuple[str, Any, str]]:
@@ -62,6 +80,8 @@ def _like(field: Any, numbers: list[float]) -> Any:
 
 def encode_apart(value: object, encode: Callable[[object], str]) -> tuple[str, str]:
     """Return the encoding of a result without its durations, and those as JSON. That is empty if it has none."""
+    if all(name in _unused or name not in sys.modules for name in _TIMERS):
+        return encode(value), ""
     taken, timings = [], {}
     room = _room if "prints" in parts else _room.copy()  # a channel sends them with each answer
     try:

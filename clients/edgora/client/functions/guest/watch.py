@@ -39,8 +39,10 @@ _USES = {
     "os.chmod": "look",
     "os.utime": "look",
 }
-_EVENTS = frozenset(("open", "sqlite3.connect", "array.__new__", *_USES, *_GLOBS, *_CHANGES))
+_EVENTS = frozenset(("open", "sqlite3.connect", "sqlite3.connect/handle", "array.__new__", *_USES, *_GLOBS, *_CHANGES))
 _CACHE_FOLDER = r"(?i)((?<![a-z])(py)?cache(s|_?dir|__)?|(^|/)joblib)/"
+_TOOL = 4
+"""An id of `sys.monitoring` that no debugger or profiler claims."""
 _NATIVE_ROOT, _NATIVE_PACKAGES = "/proc/self/fd/4/", "/proc/self/fd/6"
 _IMPORTING = frozenset(("importlib", "_frozen_importlib", "_frozen_importlib_external", "zipimport"))
 _INCIDENTAL = _IMPORTING | {"inspect", "traceback", "warnings", "_py_warnings", "tempfile", "glob"}
@@ -135,10 +137,13 @@ def _dated(status: Any, modified_ns: int) -> Any:
 
 
 class Watcher:
-    """It records while it listens. `variables` are those that a script was given; a function has no `sys.argv` either."""
+    """It records while it listens. `load` returns another part of the guest.
 
-    def __init__(self, root: str, variables: list[str] | None = None) -> None:
-        self.is_listening = False
+    `variables` are those that a script was given; a function has no `sys.argv` either.
+    """
+
+    def __init__(self, root: str, load: Any, variables: list[str] | None = None) -> None:
+        self.is_listening, self._load = False, load
         self._busy: set[int] = set()
         """The threads in which the watcher itself is looking at files."""
         self._found: set[Finding] = set()
@@ -160,6 +165,10 @@ class Watcher:
         if os.path.islink(_NATIVE_PACKAGES):
             packages = os.path.dirname(os.readlink(_NATIVE_PACKAGES))
             self._of_the_system += f"{packages}/", f"{os.path.dirname(os.__file__)}/"
+            if monitoring := getattr(sys, "monitoring", None):
+                monitoring.use_tool_id(_TOOL, "edgora")
+                monitoring.register_callback(_TOOL, monitoring.events.RAISE, self._see_error)
+                monitoring.set_events(_TOOL, monitoring.events.RAISE)
         sys.addaudithook(self._hear)
         for name in ("stat", "lstat", "access", "readlink"):  # they have no audit event
             self._tap(os, name, "look")
@@ -298,7 +307,10 @@ class Watcher:
     def _hear(self, event: str, given: tuple[Any, ...]) -> None:
         if event not in _EVENTS or not self.is_listening:
             return
-        if event == "open":
+        if event == "sqlite3.connect/handle":
+            if sys.platform == "wasi":
+                self._load("sql_time").add_once_open(given[0])
+        elif event == "open":
             flags = given[2]
             self._note("look" if not flags & _WRITING else "replace" if flags & os.O_TRUNC else "update", given[0])
         elif event == "shutil.rmtree":
@@ -320,6 +332,12 @@ class Watcher:
                 self.record("long", given[0], 8 if sys.maxsize > 2**32 else 4)
         else:
             self._note(_USES[event], "." if given[0] is None else given[0])
+
+    def _see_error(self, _code: Any, _offset: int, error: BaseException) -> None:
+        """C code opens files without an audit event, and its error has the path alone, in quotes, or at its end."""
+        if self.is_listening and isinstance(error, FileNotFoundError) and error.filename is None and error.args:
+            text = str(error.args[-1])
+            self._note("look", text.split("'")[1] if text.count("'") > 1 else text.rpartition(": ")[2])
 
     def _note(self, use: str, given: Any) -> str | None:
         """Return the full path, unless it is none of the task's."""
