@@ -48,7 +48,7 @@ class PlainOptions(StrictStruct, frozen=True):
     """The settings `instance.NAME`."""
 
     number: Count = 1
-    """Which of a file's problems to read."""
+    """Which of a file's problems or rounds to read."""
     goal: Literal["max", "min"] | None = None
     """`min` reads values as costs, and every task must then be placed. The default is `max`, or that of OR-Library."""
 

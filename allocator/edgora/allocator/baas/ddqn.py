@@ -93,7 +93,10 @@ class DeepQ(Learner):
             network(params, options.hidden, self.rng, shared=self._is_shared), options.polyak
         )
         self._memory = Memory(
-            params, min(options.memory, options.slots + options.copies), by_server=options.reward == "server"
+            params,
+            min(options.memory, options.slots + options.copies),
+            by_server=options.reward == "server",
+            is_drawn=self.recording is None,
         )
         # A checkpoint saves whatever is in `parts` and `tables`.
         self.parts |= {"network": self._network, "memory": self._memory}

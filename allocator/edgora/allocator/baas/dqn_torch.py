@@ -30,9 +30,10 @@ import torch
 from torch import nn
 
 from edgora.allocator.baas.ddqn import Arguments, policy_header
-from edgora.allocator.baas.instance import Batch, Instance, Stream
-from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots, read_params, split
+from edgora.allocator.baas.instance import Instance, Stream
+from edgora.allocator.baas.model import IDLE, LEVELS, Choice, Params, Slots
 from edgora.allocator.baas.policies import greedy_heads, network_inputs, network_sizes
+from edgora.allocator.baas.recorded import Recording, batch_of, environment_settings, read_environment
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Memory, implied_settings
 from edgora.allocator.formats.arrays import Ints, Settings
@@ -84,17 +85,17 @@ def join_heads(outputs: torch.Tensor) -> torch.Tensor:
     return torch.cat((V.mean(dim=1), q.transpose(1, 2).flatten(1), h.flatten(1)), dim=1)
 
 
-def read_options(algo: str, settings: Settings) -> tuple[Params, Options]:
+def read_options(algo: str, settings: Settings) -> tuple[Params, Recording | None, Options]:
     """Split the settings into those of the environment and those of the algorithm. Raises Refused."""
-    params, options = split(settings)
-    return read_params(params, f"baas train {algo}"), read_settings(options, Options, f"baas algorithm {algo}")
+    params, recording, options = read_environment(settings, f"baas train {algo}")
+    return params, recording, read_settings(options, Options, f"baas algorithm {algo}")
 
 
 @torch_defaults()
 def train(request: Request) -> Trained:
     algo, seed, device = request.algo, request.seed, torch.device(request.device)
     is_double, ablation = algo.startswith("ddqn"), algo.partition("dqn-")[2]
-    params, options = read_options(algo, request.settings)
+    params, recording, options = read_options(algo, request.settings)
     U, M, is_shared = params.U, params.M, options.weights == "shared"
     copies = min(options.copies, options.slots)
     updates_per_slot = options.updates_per_slot or (1.0 if options.copies == 1 else 0.1)
@@ -104,11 +105,12 @@ def train(request: Request) -> Trained:
     torch.manual_seed(seed)
     explore_rng, rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
     stream = Stream(params, np.random.default_rng(seed), copies)
-    envs = Batch(stream)
+    envs = batch_of(stream, recording)
     q_network = QNetwork(params, options, rng).to(device)
     target_network = copy.deepcopy(q_network).eval()
     optimizer = torch.optim.Adam(q_network.parameters(), lr=options.rate, fused=True)
-    memory = Memory(params, min(options.memory, options.slots + options.copies), by_server=options.reward == "server")
+    capacity = min(options.memory, options.slots + options.copies)
+    memory = Memory(params, capacity, by_server=options.reward == "server", is_drawn=recording is None)
     warm = np.array([0.0, 0.0, np.inf, -np.inf])  # count, sum, minimum and maximum of the rewards during warm-up
 
     def observe(slots: Slots) -> torch.Tensor:
@@ -140,7 +142,7 @@ def train(request: Request) -> Trained:
         tables=CheckpointArrays(warm=warm),
         torch=TorchState(optimizer, online=q_network, target=target_network),
     )
-    settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(options)}
+    settings = {**environment_settings(params, recording), **msgspec.structs.asdict(options)}
     run = request.open_run(
         "baas", settings, options.slots, tensorboard=options.tensorboard, implied=implied_settings(algo)
     )
@@ -209,7 +211,7 @@ class Policy:
 
     def _build(self, algo: str, settings: Settings) -> QNetwork:
         self._ablation = algo.partition("dqn-")[2]
-        self._params, options = read_options(algo, {**implied_settings(algo), **settings})
+        self._params, _, options = read_options(algo, {**implied_settings(algo), **settings})
         self._view, self._is_shared = options.view, options.weights == "shared"
         return QNetwork(self._params, options, self._rng)
 

@@ -38,6 +38,7 @@ from numpy.typing import NDArray
 import edgora.allocator.envs  # noqa: F401  # registers the id
 from edgora.allocator.baas.instance import Batch, Source, Stream, Streams
 from edgora.allocator.baas.model import IDLE, LEVELS, P_MAX, P_MIN, Choice, Params, Slots, read_params
+from edgora.allocator.baas.recorded import batch_of, read_environment
 from edgora.allocator.formats.arrays import Floats, Ints
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
@@ -57,10 +58,11 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
 
     @takes_numpy
     def __init__(self, num_envs: int = 1, action: ActionForm = "dict", **settings: object) -> None:
-        """`settings` are fields of `Params`. Raises Refused for an invalid setting."""
-        self.params = read_params(settings, ID)
+        """`settings` are fields of `Params`, or `instance`, a file. Raises Refused for an invalid setting."""
+        self.params, self._recording, unknown = read_environment(settings, ID)
+        read_params(unknown, ID)  # it refuses them, and lists the keys
         self.num_envs = num_envs
-        space = _observation_space(self.params)
+        space = _observation_space(self.params, is_drawn=self._recording is None)
         self.single_observation_space = space
         self._observation_keys = tuple(space)
         self.single_action_space = _action_space(self.params, action)
@@ -75,7 +77,7 @@ class BaaSVectorEnv(VectorEnv[Observation, Action, NDArray[Any]]):
         """Start an episode. An integer seeds one generator for all copies; a list seeds one generator per copy."""
         super().reset(seed=None if isinstance(seed, list) else seed, options=options)
         if self._batch is None or seed is not None:
-            self._batch = Batch(self._random_source(seed))
+            self._batch = batch_of(self._random_source(seed), self._recording)
         elif self._batch.clock > 0:  # at clock 0 a new episode has already started
             self._batch.reset()
         return self._observe(self._batch.slots), {}
@@ -130,7 +132,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
 
     @takes_numpy
     def __init__(self, action: ActionForm = "dict", render_mode: str | None = None, **settings: object) -> None:
-        """`settings` are fields of `Params`. Raises Refused for an invalid setting.
+        """`settings` are fields of `Params`, or `instance`, a file. Raises Refused for an invalid setting.
 
         `render_mode` has no effect. It is accepted because some libraries pass it to every environment.
         """
@@ -156,7 +158,7 @@ class BaaSEnv(gymnasium.Env[Observation, Action]):
         return _unbatch(observation), float(reward[0]), False, bool(truncated[0]), _unbatch(info)
 
 
-def _observation_space(params: Params) -> spaces.Dict:
+def _observation_space(params: Params, *, is_drawn: bool) -> spaces.Dict:
     """Build the observation space. Its keys are attribute names of `Slots`."""
     per_ue, per_server = (params.U,), (params.M,)
     boxes = {
@@ -169,6 +171,8 @@ def _observation_space(params: Params) -> spaces.Dict:
         "f": (0.0, np.inf, per_server),
         "rate": (0.0, np.inf, (params.U, params.M)),
     }
+    if not is_drawn:  # a file need not keep to the ranges of a draw
+        boxes = {name: (0.0, np.inf, shape) for name, (_, _, shape) in boxes.items()}
     if params.profile != "hetero":
         del boxes["rate"]
     names = ("xi", "Y") if params.obs == "paper" else tuple(boxes)

@@ -20,6 +20,7 @@ import numpy as np
 
 from edgora.allocator.baas.instance import Instance, draw
 from edgora.allocator.baas.model import IDLE, Choice, latency, mining_value, play_slot, worth
+from edgora.allocator.baas.recorded import load
 from edgora.allocator.baas.solution import Plan
 from edgora.allocator.baas.solvers import split_power
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
@@ -121,6 +122,9 @@ class BaaSFlatEnv(AllocationEnv):
     can_reject = True
 
     draw = staticmethod(draw)
+
+    def load(self, data: bytes) -> list[Instance]:
+        return [load(data)]
 
     def new_episode(self, instance: Instance) -> _BaaSEpisode:
         return _BaaSEpisode(instance)

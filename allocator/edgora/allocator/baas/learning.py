@@ -12,17 +12,18 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import lru_cache
 from pathlib import Path
 from typing import Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
 
-from edgora.allocator.baas.instance import Batch, Streams
-from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Params, Slots, grant_all, play_slot, read_params, split
+from edgora.allocator.baas.instance import Streams
+from edgora.allocator.baas.model import SLOT_ARRAYS, Choice, Params, Slots, grant_all, play_slot, split
 from edgora.allocator.baas.policies import LEARNERS, SOLVERS, WEIGHTS, Policy, load_policy
 from edgora.allocator.baas.problem import UserPolicy, write_trace
+from edgora.allocator.baas.recorded import Recording, batch_of, read_environment
 from edgora.allocator.baas.solvers import Random, reward_bound
 from edgora.allocator.baas.training import implied_settings
 from edgora.allocator.formats.arrays import Count, Floats, Seed, Settings, StrictStruct
@@ -91,13 +92,14 @@ def play(
     *,
     trace: bool = False,
     progress: Callable[[int], None] = lambda _done: None,
+    recording: Recording | None = None,
 ) -> Rollout:
     """Play `slots` slots for each seed. `progress` is called with the total number of slots played so far."""
     groups = []
     cpu_s = 0.0
     done = 0
     for group in _seed_groups(params, seeds):
-        batch = Batch(Streams(params, group))
+        batch = batch_of(Streams(params, group), recording)
         rows = []
         for _ in range(slots):
             state = batch.slots
@@ -124,19 +126,19 @@ def play(
     return Rollout(metrics, cpu_s, traces if trace else None)
 
 
-@cache
-def score_scale(params: Params, seeds: range, slots: int) -> Scale:
+@lru_cache(maxsize=32)
+def score_scale(params: Params, seeds: range, slots: int, recording: Recording | None = None) -> Scale:
     """Compute the rewards for score 0 and score 1, on the same slots that `play` uses."""
     policy = Random(seed=1)
     floors = []
     ceilings = []
     for group in _seed_groups(params, seeds):
-        batch = Batch(Streams(params, group))
+        batch = batch_of(Streams(params, group), recording)
         floor, ceiling = np.zeros((2, len(group)))
         copy_index = np.tile(np.arange(len(group)), REPLAYS)  # actions do not affect draws, so all replays share them
         for _ in range(slots):
-            if batch.clock == 0:  # each replay has its own reputation history, which a new episode clears
-                A = B = np.zeros((len(copy_index), params.M))
+            if batch.clock == 0:  # each replay has its own reputation history, which a new episode resets
+                A, B = batch.slots.A[copy_index], batch.slots.B[copy_index]
             ceiling += reward_bound(batch.slots)
             replays = replace(batch.slots.select(copy_index), A=A, B=B)
             result = play_slot(replays, policy.decide(replays))
@@ -206,12 +208,11 @@ class BaasLearning:
             from edgora.allocator.learn.torch_training import Request
 
             return dqn_torch.train(Request(algo, out, seed, settings, note, stopped, library.device))
-        model_settings, algo_settings = split(settings)
-        params = read_params(model_settings, f"baas train {algo}")
+        params, recording, algo_settings = read_environment(settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")
         arguments = read_settings(algo_settings, module.Arguments, f"baas algorithm {algo}")
         with _library_defaults(library.name):
-            trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped, library.name)
+            trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped, library.name, recording)
         return trained
 
     @takes_numpy
@@ -222,7 +223,9 @@ class BaasLearning:
         if isinstance(policy, str) and settings.get("profile") == "paper":  # the card's command keeps its result
             settings = _implied_by(Path(policy), {"idle": True}) | dict(settings)
         seeds = seed_range(seeds)
-        params, slots, name, loaded_policy = _prepare_evaluation(policy, seeds, settings)
+        params, recording, slots, name, loaded_policy = _prepare_evaluation(policy, seeds, settings)
+        if recording is not None:  # every seed would play the same slots
+            seeds = seeds[:1]
         if settings.get("race") == "shares":
             loaded_policy = _Filled(loaded_policy)
 
@@ -230,7 +233,9 @@ class BaasLearning:
             note(Progress(done, len(seeds) * slots, {}))
 
         try:
-            rollout = play(params, loaded_policy, seeds, slots, trace=trace is not None, progress=progress)
+            rollout = play(
+                params, loaded_policy, seeds, slots, trace=trace is not None, progress=progress, recording=recording
+            )
         except Exception as error:
             # Only an unexpected error in a user's own policy counts as bad input.
             if isinstance(policy, str) or isinstance(error, Refused):
@@ -238,7 +243,7 @@ class BaasLearning:
             raise Refused(f"policy {name} raised {type(error).__name__}: {error}", field="--policy") from error
         if trace is not None and rollout.trace is not None:
             write_trace(trace, params, rollout.trace)
-        reward_range = score_scale(params, seeds, slots)
+        reward_range = score_scale(params, seeds, slots, recording)
         return Evaluation(
             problem="baas",
             policy=name,
@@ -258,9 +263,12 @@ class BaasLearning:
 
     def trial(self, settings: Settings) -> Trial:
         model_settings, _ = split(settings)
-        params = read_params(model_settings, "baas trial")
-        data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
+        params, recording, _ = read_environment(settings, "baas trial")
         race = {"race": "shares"} if settings.get("race") == "shares" else {}
+        if recording is not None:
+            path = str(settings["instance"])
+            return Trial(f"{path}, on whose slots it is scored too", "greedy", range(1), {"instance": path, **race})
+        data = f"{params.U} users and {params.M} servers, drawn as {params.profile}"
         return Trial(data, baseline="greedy", seeds=SCORE_SEEDS[:16], settings={**model_settings, **race})
 
 
@@ -280,25 +288,26 @@ def _library_defaults(library: str) -> AbstractContextManager[None]:
     return torch_defaults()
 
 
-def _prepare_evaluation(policy: str | Proposer, seeds: range, settings: Settings) -> tuple[Params, int, str, Policy]:
-    """Validate an evaluation request. Return the params, the slots per seed, the policy's name and the policy."""
-    model_settings, other_settings = split(settings)
-    params = read_params(model_settings, "baas evaluate")
+def _prepare_evaluation(
+    policy: str | Proposer, seeds: range, settings: Settings
+) -> tuple[Params, Recording | None, int, str, Policy]:
+    """Validate an evaluation request. Return the environment, the slots per seed, the policy's name and the policy."""
+    params, recording, other_settings = read_environment(settings, "baas evaluate")
     options = read_settings(other_settings, EvaluateSettings, "baas evaluate")
     if not len(seeds) or seeds.start < 0:
         raise Refused(f"seeds are {seeds.start}..{seeds.stop - 1}: must be a range of integers >= 0", field="--seeds")
     slots = options.slots or params.horizon
     if not isinstance(policy, str):
         name = f"{type(policy).__module__}:{type(policy).__qualname__}"
-        return params, slots, name, UserPolicy(policy, budget_s=lambda: 1.0)
+        return params, recording, slots, name, UserPolicy(policy, budget_s=lambda: 1.0)
     if policy in SOLVERS:
-        return params, slots, policy, SOLVERS[policy]().policy(options.policy_seed)
+        return params, recording, slots, policy, SOLVERS[policy]().policy(options.policy_seed)
     path = Path(policy)
     if path.suffix != ".npz" and not path.exists():
         solvers = ", ".join(sorted(SOLVERS))
         raise NotFound(f"no policy {policy!r}: use a policy.npz, module:object, or one of {solvers}", field="--policy")
     loaded = load_policy(path, options.policy_seed)
-    return params, slots, loaded.name, loaded
+    return params, recording, slots, loaded.name, loaded
 
 
 LEARNING = BaasLearning()

@@ -12,6 +12,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from edgora.allocator.baas import instance as instances
+from edgora.allocator.baas import recorded
 from edgora.allocator.baas import solution as solutions
 from edgora.allocator.baas.instance import Instance, of_slots
 from edgora.allocator.baas.model import IDLE, P_MEAN, SLOT_ARRAYS, Choice, Params, SlotResult, Slots
@@ -52,6 +53,10 @@ class BaasProblem(TracedProblem):
     solver_classes = SOLVERS
     instances = instances
     solutions = solutions
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.load_instance = recorded.load
 
     def search(self, solver: Traced, instance: object, search: Search) -> Found:
         """Decide the slots in order, carrying reputation over. If time runs out, the remaining slots stay idle."""

@@ -37,10 +37,11 @@ import numpy as np
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant, grant_all, read_params
 from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver, TablePolicy
 from edgora.allocator.baas.problem import UserPolicy
+from edgora.allocator.baas.round_slots import slot_of
 from edgora.allocator.baas.small_rounds import PaddedPolicy, SmallPolicy
 from edgora.allocator.baas.solvers import Greedy
 from edgora.allocator.baas.view import Order, View
-from edgora.allocator.formats.arrays import Bools, Ints, Settings, StrictStruct
+from edgora.allocator.formats.arrays import Ints, Settings, StrictStruct
 from edgora.allocator.formats.files import read_settings
 from edgora.allocator.greedy import assign_in_order
 from edgora.allocator.learn.problem import Proposer
@@ -52,16 +53,8 @@ from edgora.wire.market.work import PPM, GrantsInstance
 
 PREFIX = "baas:"
 
-_TRAINING_MEANS = (26.4, 24.0, 5.0)
-"""The means of the policies' training data: work in Gcycle, data in Mbit, and server speed in Gcycle/s."""
-_BLOCK_KB = 5.5
-"""The block size that every server gets in a round of tasks."""
 _MAX_BLOCK_KB = 10.0
 """The block size of the server with the highest reputation in a work round."""
-_REFUSED_UPLOAD_FACTOR = 20.0
-"""Upload time of a refused pair, as a multiple of the slot's mean computing time."""
-_MIN_TIME_S = 1e-6
-"""Lower limit on the times in a slot. It keeps the rate finite when an upload takes no time."""
 
 
 class _SelectionOptions(StrictStruct, frozen=True):
@@ -201,36 +194,6 @@ def _one_by_one(live: LiveRound, policy: FlatPolicy) -> Plan:
         return int(servers[policy.scores(slot)[0, 0, servers].argmax()])
 
     return assign_in_order(table, table.feasible, choose)
-
-
-def slot_of(live: LiveRound, tasks: Ints, fits: Bools) -> Slots:
-    """Convert `tasks` and all servers to one slot. A pair that `fits` excludes gets a very long upload time."""
-    open_tasks = [live.instance.tasks[j] for j in tasks]
-    servers = live.instance.servers
-    fuel = np.maximum([task.fuel_limit for task in open_tasks], 1.0)
-    octets = np.maximum([task.input_octets for task in open_tasks], 1.0)
-    speed = np.maximum([server.speed for server in servers], 1.0)
-    work, d, f = (
-        values * (mean / values.mean()) for values, mean in zip((fuel, octets, speed), _TRAINING_MEANS, strict=True)
-    )
-    # Every task and server was scaled by the same factors, so the first of each gives the ratio.
-    time_scale = work[0] / fuel[0] * speed[0] / f[0]  # seconds of the slot per second of the round
-    computing = work[:, None] / f
-    upload = np.maximum(time_scale * live.time[:, tasks].T - computing, _MIN_TIME_S)
-    upload[~fits[:, tasks].T] = _REFUSED_UPLOAD_FACTOR * max(float(computing.mean()), _MIN_TIME_S)
-    desired = time_scale * np.array([task.desired_ms / 1000.0 for task in open_tasks])
-    A, B = np.zeros((2, 1, len(f)))
-    return Slots(  # `Slots` holds a batch of copies; [None] makes a batch of one
-        params=Params(U=len(tasks), M=len(f)),
-        d=d[None],
-        xi=(work / d)[None],
-        tau=np.maximum(desired, _MIN_TIME_S)[None],
-        b=np.full((1, len(f)), _BLOCK_KB),
-        f=f[None],
-        A=A,
-        B=B,
-        rate=(d[:, None] / upload)[None],
-    )
 
 
 def work_round_slot(instance: GrantsInstance) -> Slots:

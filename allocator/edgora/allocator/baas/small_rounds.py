@@ -8,10 +8,11 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from edgora.allocator.baas.model import IDLE, Choice, Params, Slots, latency
+from edgora.allocator.baas.model import IDLE, Choice, Params, Slots
 from edgora.allocator.baas.policies import FlatPolicy, Policy, TablePolicy
+from edgora.allocator.baas.round_slots import filled, small_slot, task_slot
 from edgora.allocator.baas.solvers import match_pairs
-from edgora.allocator.formats.arrays import Floats, Ints
+from edgora.allocator.formats.arrays import Ints
 from edgora.allocator.greedy import assign_in_order
 from edgora.allocator.live import LiveRound
 from edgora.allocator.table import Plan
@@ -32,18 +33,10 @@ class SmallPolicy:
         return cls(policy, params) if params is not None and (params.U, params.profile) == (1, "wired") else None
 
     def plan(self, live: LiveRound, whole: Slots) -> Plan:
-        """Place the tasks in order of arrival. `whole` is the round as one slot.
-
-        For each task the policy chooses among the M servers with room that would end it soonest. A server's speed is
-        that at which the task advances there, transfers included.
-        """
-        seconds = latency(whole)[0]
-        mean_speed = (self.params.f_lo + self.params.f_hi) / 2.0
+        """Place the tasks in order of arrival, each at a server of its `task_slot`. `whole` is the round as one slot."""
 
         def choose(task: int, servers: Ints) -> int:
-            shown = self._fill(servers[seconds[task, servers].argsort(kind="stable")])
-            speed = 1.0 / seconds[task, shown]
-            slot = self._slot(whole, task, shown, speed * mean_speed / speed.mean())
+            shown, slot = task_slot(self.params, whole, task, servers)
             return int(shown[self.policy.decide(slot).assign[0].argmax()])  # the others are IDLE, which is negative
 
         return assign_in_order(live.table, live.table.feasible, choose)
@@ -58,26 +51,10 @@ class SmallPolicy:
         groups = -(-count // self.params.M)
         request = np.empty((1, count))
         for group in (ranked[first::groups] for first in range(groups)):
-            shown = self._fill(group)
-            request[0, group] = self.policy.decide(self._slot(slots, 0, shown, slots.f[0, shown])).request[
-                0, : len(group)
-            ]
+            shown = filled(self.params, group)
+            slot = small_slot(self.params, slots, 0, shown, slots.f[0, shown])
+            request[0, group] = self.policy.decide(slot).request[0, : len(group)]
         return Choice(np.full((1, count), IDLE), request)
-
-    def _fill(self, servers: Ints) -> Ints:
-        """Return exactly M servers: the first ones, with the last one repeated if there are too few."""
-        return servers[np.minimum(np.arange(self.params.M), len(servers) - 1)]
-
-    def _slot(self, whole: Slots, task: int, servers: Ints, speed: Floats) -> Slots:
-        """Return the part of `whole` with one task and M servers."""
-        params = self.params
-
-        def within(name: str, values: Floats) -> Floats:
-            return np.clip(values, getattr(params, f"{name}_lo"), getattr(params, f"{name}_hi"))
-
-        d, xi, tau = (within(name, getattr(whole, name)[:, task : task + 1]) for name in ("d", "xi", "tau"))
-        b, f = within("b", whole.b[:, servers]), within("f", speed[None])
-        return Slots(params, d, xi, tau, b, f, whole.A[:, servers], whole.B[:, servers], rate=None)
 
 
 _USUAL_RATE = 50.0

@@ -15,8 +15,9 @@ import msgspec
 import numpy as np
 from numpy.typing import DTypeLike
 
-from edgora.allocator.baas.instance import Batch, Stream
+from edgora.allocator.baas.instance import Stream
 from edgora.allocator.baas.model import Choice, Params, SlotResult, Slots
+from edgora.allocator.baas.recorded import Recording, batch_of, environment_settings
 from edgora.allocator.baas.view import Order, View
 from edgora.allocator.formats.arrays import Count, Floats, Ints, Settings, Share, StrictStruct
 from edgora.allocator.learn.network import TrainableNetwork
@@ -107,14 +108,22 @@ class Step(NamedTuple):
 class Learner(Agent):
     """Base class of the BaaS agents. A subclass chooses actions and learns from their results."""
 
-    def __init__(self, algo: str, params: Params, options: Any, seed: int, library: str = "numpy") -> None:
+    def __init__(
+        self,
+        algo: str,
+        params: Params,
+        options: Any,
+        seed: int,
+        library: str = "numpy",
+        recording: Recording | None = None,
+    ) -> None:
         """`options` are the algorithm's `Arguments`. Raises Refused if the algorithm does not support `params`."""
         self.network_class = _network_class(library)
         """The class of the networks, which decides the library that trains them."""
-        self.algo, self.params, self.options = algo, params, options
+        self.algo, self.params, self.options, self.recording = algo, params, options, recording
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._explore_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
-        self._batch = Batch(stream)
+        self._batch = batch_of(stream, recording)
         self.tables = CheckpointArrays()  # a subclass enters the arrays that checkpoints must save
         generators = (stream.rng, self._explore_rng, self.rng)
         super().__init__(stream.copies, *generators, environment=self._batch, tables=self.tables)
@@ -164,10 +173,11 @@ def train(
     note: Note,
     stopped: Stopped,
     library: str = "numpy",
+    recording: Recording | None = None,
 ) -> Trained:
     """Train in the folder `out`. If it holds a checkpoint, resume from there."""
-    learner = learner_class(algo, params, arguments, seed, library)
-    settings = {**msgspec.structs.asdict(params), **msgspec.structs.asdict(arguments)}
+    learner = learner_class(algo, params, arguments, seed, library, recording)
+    settings = {**environment_settings(params, recording), **msgspec.structs.asdict(arguments)}
     run = Run(
         out,
         "baas",
@@ -208,11 +218,11 @@ class Transitions(NamedTuple):
 class Memory(Replay):
     """A replay buffer of the latest `capacity` transitions.
 
-    The layout (server speeds `f` and uplink rates `rate`) is fixed during an episode, so it is stored once for both
-    the state and the next state.
+    The layout (server speeds `f` and uplink rates `rate`) is fixed during a drawn episode, so it is stored once for
+    both the state and the next state.
     """
 
-    def __init__(self, params: Params, capacity: int, *, by_server: bool = False) -> None:
+    def __init__(self, params: Params, capacity: int, *, by_server: bool = False, is_drawn: bool = True) -> None:
         """With `by_server`, it stores each server's part of the reward."""
         self._params, self._by_server = params, by_server
         per_ue, per_server = (params.U,), (params.M,)
@@ -225,6 +235,8 @@ class Memory(Replay):
             "B": per_server,
         }
         self._layout_shapes = {"f": per_server} | ({"rate": (params.U, params.M)} if params.profile == "hetero" else {})
+        if not is_drawn:
+            self._slot_shapes, self._layout_shapes = self._slot_shapes | self._layout_shapes, {}
         next_shapes = {f"next.{name}": shape for name, shape in self._slot_shapes.items()}
         shapes = self._layout_shapes | self._slot_shapes | next_shapes
         fields: dict[str, tuple[tuple[int, ...], DTypeLike]] = {
@@ -249,7 +261,7 @@ class Memory(Replay):
         rows = self.sample(rng, size)
         layout: dict[str, Any] = {"rate": None} | {name: rows[name] for name in self._layout_shapes}
         slots, after = (
-            Slots(params=self._params, **layout, **{name: rows[prefix + name] for name in self._slot_shapes})
+            Slots(params=self._params, **layout | {name: rows[prefix + name] for name in self._slot_shapes})
             for prefix in ("", "next.")
         )
         return Transitions(slots, rows["assign"], rows["power"], rows["reward"], after)

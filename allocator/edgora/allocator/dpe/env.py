@@ -8,7 +8,7 @@ CPU frequency of each of the M servers.
 import numpy as np
 
 from edgora.allocator.dpe.continuous import optimise_resources
-from edgora.allocator.dpe.instance import draw
+from edgora.allocator.dpe.instance import draw, load
 from edgora.allocator.dpe.model import Decision, Instance
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 from edgora.allocator.formats.arrays import Ints
@@ -16,6 +16,9 @@ from edgora.allocator.formats.arrays import Ints
 
 class DpeEnv(AssociationEnv):
     draw = staticmethod(draw)
+
+    def load(self, data: bytes) -> list[Instance]:
+        return [load(data)]
 
     def observed_inputs(self, instance: Instance) -> ObservedInputs:
         snr = instance.gain * instance.p_max[:, None] / (instance.N0 * instance.B)

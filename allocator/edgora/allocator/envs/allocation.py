@@ -1,7 +1,7 @@
 """An allocation problem as an environment for any learner, with a flat observation and discrete actions.
 
-An episode is one instance, drawn as by `edgora draw`. Each step assigns one task to a server. The rewards of an episode
-add up to the problem's objective.
+An episode is one instance, drawn as by `edgora draw` or read from a file. Each step assigns one task to a server.
+The rewards of an episode add up to the problem's objective.
 
     observation   features of each server for this task, then of the task and the remaining work; all within -1..1
     action        a server index; if tasks may be rejected, one extra action rejects the task
@@ -13,7 +13,7 @@ missing servers are then never allowed.
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, ClassVar
 
 import gymnasium
@@ -21,6 +21,7 @@ import numpy as np
 from gymnasium import spaces
 
 from edgora.allocator.formats.arrays import Bools, Floats, Floats32
+from edgora.allocator.formats.files import read_named_instance
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
@@ -66,14 +67,16 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     """Whether tasks may be rejected."""
 
     @takes_numpy
-    def __init__(self, render_mode: str | None = None, **settings: object) -> None:
-        """`settings` are those of `edgora draw`. Raises Refused.
+    def __init__(self, render_mode: str | None = None, *, instance: object = None, **settings: object) -> None:
+        """`settings` are those of `edgora draw`, and `instance` is a file in place of them. Raises Refused.
 
         `render_mode` is accepted only because some libraries always pass it.
         """
         self.render_mode = render_mode
         self._settings = settings
-        self._episode = self.new_episode(self.draw(0, settings))  # a sample, from which the spaces get their sizes
+        self._given = () if instance is None else self.load(read_named_instance(instance, settings))
+        samples = map(self.new_episode, self._given or [self.draw(0, settings)])
+        self._episode = max(samples, key=lambda episode: episode.servers)  # the spaces get their sizes from it
         if self._episode.is_over:
             raise Refused("an instance without tasks leaves nothing to decide", field="settings")
         self.servers = self._episode.servers
@@ -87,6 +90,10 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
         """Draw the instance for this seed."""
 
     @abstractmethod
+    def load(self, data: bytes) -> Sequence[Any]:
+        """Return the instances of a file, at least one. Raises Refused."""
+
+    @abstractmethod
     def new_episode(self, instance: Any) -> Episode:
         """Return a new episode for the instance."""
 
@@ -94,11 +101,15 @@ class AllocationEnv(gymnasium.Env[Floats32, Any], ABC):
     def reset(
         self, *, seed: int | None = None, options: dict[str, Any] | None = None
     ) -> tuple[Floats32, dict[str, Any]]:
-        """Start an episode on `options["instance"]` if given, else on the instance of `seed`, else on a random one."""
+        """Start an episode on `options["instance"]` if given, else on the instance of `seed`, else on a random one.
+
+        Of a file with several instances, `seed` counts them from 0, and wraps around.
+        """
         super().reset(seed=seed)
         instance = (options or {}).get("instance")
         if instance is None:
-            instance = self.draw(int(self.np_random.integers(_MAX_SEED)) if seed is None else seed, self._settings)
+            seed = int(self.np_random.integers(_MAX_SEED)) if seed is None else seed
+            instance = self._given[seed % len(self._given)] if self._given else self.draw(seed, self._settings)
         self._episode = self._checked_episode(instance)
         return self._observation(self._episode), {"action_mask": self.action_masks()}
 

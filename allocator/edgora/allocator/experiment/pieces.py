@@ -135,6 +135,8 @@ class Detailed(NamedTuple):
     tasks: Columns
     tables: Mapping[str, Columns] = {}
     """Further tables by name. Each is written as NAME.csv, and plotted if `table_plots` has an entry for it."""
+    rounds: Sequence[str] = ()
+    """The lines of a file of rounds (`recorded_rounds`)."""
 
 
 class Work(Protocol):
@@ -172,6 +174,7 @@ class Piece(msgspec.Struct, frozen=True, kw_only=True):
     tasks: Columns = {}
     """As `Detailed.tasks`; empty if the work kept none."""
     tables: Mapping[str, Columns] = {}
+    rounds: Sequence[str] = ()
 
 
 class SweepProgress(NamedTuple):
@@ -278,7 +281,7 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
             _verified_keys.add(pending.key)
             began = time.perf_counter()  # the check does not count as the piece's time
         result = work.run(pending.settings, pending.seed)
-        figures, tasks, tables = result if isinstance(result, Detailed) else Detailed(result, {})
+        figures, tasks, tables, rounds = result if isinstance(result, Detailed) else Detailed(result, {})
     except Exception as error:  # one failed piece must not end the whole sweep
         message = error.detail if isinstance(error, EdgoraError) else f"{type(error).__name__}: {error}"
         return message, time.perf_counter() - began
@@ -289,6 +292,7 @@ def _run_piece(work: Work, pending: _PendingPiece) -> tuple[Piece | str, float]:
         figures=dict(figures),
         tasks=tasks,
         tables=tables,
+        rounds=rounds,
         took_s=round(time.perf_counter() - began, 3),
         ended=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
         version=versions(())["edgora"],

@@ -12,10 +12,9 @@ import msgspec
 
 from edgora.allocator import papers, registry
 from edgora.allocator.experiment.pieces import Cell, Columns, Detailed, Settings, input_digest, is_known
-from edgora.allocator.formats.files import MAX_FILE_BYTES
+from edgora.allocator.formats.files import read_named_instance
 from edgora.allocator.learn.problem import ignore_progress, never_stop
 from edgora.allocator.neighbourhoods import TracePositions
-from edgora.reading.user_files import read_file
 from edgora.wire.errors import Refused
 
 _SOLVER_PREFIX = "solver."
@@ -48,10 +47,8 @@ class ProblemWork:
         if "instance" not in settings:
             return registry.draw(self._problem, seed, settings, self._places)
         options, rest = registry.split_instance_options(settings)
-        path = Path(str(rest.pop("instance")))
-        if rest:
-            raise Refused(f"{path} is read, so nothing is drawn", field=min(rest), fix=f"leave out {min(rest)}")
-        return registry.read_instance(self._problem, read_file(path, MAX_FILE_BYTES, "instance"), options)
+        path = str(rest.pop("instance"))
+        return registry.read_instance(self._problem, read_named_instance(path, rest), options)
 
     def checked_inputs(self, settings: Settings) -> object:
         """Validate the settings before any long work, by building the solver and drawing one instance.

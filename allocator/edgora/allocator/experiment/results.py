@@ -255,6 +255,13 @@ class Results:
         _write_parquet(out / "tasks.parquet", columns, metadata)
         return ["tasks.parquet", "tasks.csv"]
 
+    def write_rounds(self, out: Path) -> list[str]:
+        """Write each piece's rounds as `rounds-N.jsonl`, where N is its row of the results. Return the names."""
+        pieces = {f"rounds-{row}.jsonl": piece for row, piece in enumerate(self._pieces, 1) if piece.rounds}
+        for name, piece in pieces.items():
+            write_atomically(out / name, "".join(f"{line}\n" for line in piece.rounds).encode())
+        return list(pieces)
+
     def save_further_tables(self, out: Path, name: str) -> list[str]:
         """Write each further table of the pieces, such as `stages`, as CSV and as its plot. Return the file names."""
         files = []

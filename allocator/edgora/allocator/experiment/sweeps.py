@@ -58,6 +58,7 @@ class Experiment:
         time: str | None = None,
         *,
         tasks: bool = False,
+        rounds: bool = False,
         work: Work | None = None,
     ) -> None:
         """`time` is a `Time`, several with commas, or `all`. Several are swept, as the setting `time`.
@@ -71,15 +72,14 @@ class Experiment:
             )
         if len(times) > 1:
             grid, time = SweepGrid(grid.fixed, {**grid.groups, "time": times}, grid.seeds), times[0]
-        self._name, self.grid, self._out, self._tasks = name, grid, out, tasks
+        self._name, self.grid, self._out, self._tasks, self._rounds = name, grid, out, tasks, rounds
         is_problem = time is None and name in papers.names()
         self._work = work or (self._problem_work(places) if is_problem else self._scenario_work(time))
 
     def _problem_work(self, places: TracePositions | None) -> Work:
-        if self._tasks:
-            raise Refused(
-                f"{self._name} is a problem, and has no tasks in time", field="--tasks", fix="name a scenario"
-            )
+        if self._tasks or self._rounds:
+            field = "--tasks" if self._tasks else "--rounds"
+            raise Refused(f"{self._name} is a problem, and has no tasks in time", field=field, fix="name a scenario")
         if "algo" not in {*self.grid.fixed, *self.grid.swept}:
             return ProblemWork(self._name, places)
         if places is not None:
@@ -90,7 +90,9 @@ class Experiment:
         name, problems = self._name, ", ".join(papers.names())
         keys = {*self.grid.fixed, *self.grid.swept}
         try:
-            work: Work = pkgutil.resolve_name(_SCENARIO_WORK)(name, time, tasks=self._tasks, keys=keys)
+            work: Work = pkgutil.resolve_name(_SCENARIO_WORK)(
+                name, time, tasks=self._tasks, rounds=self._rounds, keys=keys
+            )
         except Refused:  # no setting is applied yet, and bundled scenarios are valid
             if Path(name).exists():
                 raise
@@ -135,6 +137,7 @@ class Experiment:
         files.append(results.write_csv(out))
         if self._tasks:
             files += results.write_tasks(out, metadata if has_parquet else None)
+        files += results.write_rounds(out)
         shown = show or [figure for figure in self._work.default_figures if figure in results.numeric_figures()]
         files += results.save_tables(out, self._name, shown)
         files += results.save_plot(out, self._name, results.lines(shown))
@@ -154,6 +157,7 @@ def sweep(
     *,
     time: str | None = None,
     tasks: bool = False,
+    rounds: bool = False,
     show: Sequence[str] = (),
     resume: bool = False,
 ) -> Results:
@@ -176,13 +180,14 @@ def sweep(
         words += ["--data", source.file]
     words += [
         *("--tasks",) * tasks,
+        *("--rounds",) * rounds,
         *("--resume",) * resume,
         "--seeds",
         f"{seeds.start}..{seeds.stop - 1}",
         "--out",
         str(out),
     ]
-    experiment = Experiment(problem, grid, Path(out), places, time, tasks=tasks)
+    experiment = Experiment(problem, grid, Path(out), places, time, tasks=tasks, rounds=rounds)
     finished = experiment.run({"command": shlex.join(words), "data": sources}, show, workers, resume=resume)
     if failed := finished.outcome.failed:
         settings, seed, why = failed[0]

@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
+from os import PathLike
 from pathlib import Path
 from typing import Any, BinaryIO, Literal
 
@@ -25,6 +26,7 @@ from edgora.foundation.decoding import prepared
 from edgora.foundation.numpy_values import from_numpy
 from edgora.reading.tables import read_whole
 from edgora.reading.text import as_utf8, with_line_number
+from edgora.reading.user_files import read_file
 from edgora.wire.encoding.exact_json import MAX_EXACT
 from edgora.wire.encoding.large_json import LARGE_BYTES, check_json_depth, is_object, members
 from edgora.wire.errors import Refused
@@ -44,6 +46,7 @@ __all__ = [
     "read_checked",
     "read_instance",
     "read_json",
+    "read_named_instance",
     "read_settings",
     "seed_range",
     "unquote_integers",
@@ -128,6 +131,16 @@ def read_instance[T](
         return msgspec.convert(document, type=prepared(kind))
     except msgspec.ValidationError as error:
         raise _with_missing(_refusal(str(error), what), document, kind, what) from None
+
+
+def read_named_instance(path: object, draw_settings: Collection[str]) -> bytes:
+    """Return the file that the setting `instance` names. Raises Refused, also beside settings of a draw."""
+    if not isinstance(path, str | PathLike):
+        raise Refused(f"instance is {path!r:.60}", field="instance", fix="give a file's path, such as ./own.json")
+    if draw_settings:
+        name = min(draw_settings)
+        raise Refused(f"{path} is read, so nothing is drawn", field=name, fix=f"leave out {name}")
+    return read_file(path, MAX_FILE_BYTES, "instance")
 
 
 def missing_refusal(what: str, names: Sequence[str]) -> Refused:

@@ -149,5 +149,5 @@ def _command(verb: str, problem: str, settings: Settings, **options: object) -> 
     for name, value in options.items():
         argv += [f"--{name}", str(value)]
     for name, value in settings.items():
-        argv += ["--set", f"{name}={value if isinstance(value, str) else msgspec.json.encode(value).decode()}"]
+        argv += ["--set", f"{name}={value if isinstance(value, str | Path) else msgspec.json.encode(value).decode()}"]
     return shlex.join(argv)

@@ -179,7 +179,8 @@ def load_module(path: Path, build: Callable[[str, Settings], nn.Module]) -> nn.M
     if not any(name.startswith(f"{MODULE}.") for name in arrays):
         raise Refused(f"policy {path} was not trained in torch", field="policy", fix="name the file as the policy")
     run = header["run"]
-    module = build(run["algo"], {key: value for key, value in run["settings"].items() if key != "program"})
+    digests = {"program", "instance"}
+    module = build(run["algo"], {key: value for key, value in run["settings"].items() if key not in digests})
     _restore_module(module, arrays)
     return module.eval().requires_grad_(requires_grad=False)
 

@@ -12,6 +12,9 @@ import numpy as np
 from edgora.allocator.envs.allocation import AllocationEnv, Episode
 from edgora.allocator.formats.arrays import Bools, Floats
 from edgora.allocator.mta.instance import draw
+from edgora.allocator.mta.problem import MTA
+from edgora.allocator.mta.recorded import RecordedRound
+from edgora.allocator.recorded_rounds import read_rounds
 from edgora.allocator.solvers import table_of
 from edgora.allocator.table import Plan, Table
 
@@ -76,6 +79,10 @@ class MtaEnv(AllocationEnv):
     can_reject = True
 
     draw = staticmethod(draw)
+
+    def load(self, data: bytes) -> list[Any]:
+        rounds = read_rounds(data)
+        return [MTA.load_instance(data)] if rounds is None else [*map(RecordedRound.of, rounds)]
 
     def new_episode(self, instance: Any) -> _TaskEpisode:
         return _TaskEpisode(table_of(instance))

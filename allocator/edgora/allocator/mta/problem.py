@@ -8,6 +8,7 @@ from edgora.allocator.mta import instance as instances
 from edgora.allocator.mta import plain
 from edgora.allocator.mta import solution as solutions
 from edgora.allocator.mta.model import Instance
+from edgora.allocator.mta.recorded import read_round
 from edgora.allocator.mta.solvers import PAPER_SOLVERS, TABLE_SOLVERS, PaperSolver, TableSolver
 from edgora.allocator.plain_tables import PlainInstance, PlainOptions, read_plain
 from edgora.allocator.solvers import Found, PaperProblem, Search, read_table_answer, solver_class, table_of
@@ -32,8 +33,9 @@ class MtaProblem(PaperProblem):
         self.score = lambda instance, solution: _documents(instance).score(instance, solution)
 
     def read_table(self, data: bytes, options: Settings) -> PlainInstance | None:
-        """Return the instance if the file is a plain table of values and weights. Raises Refused."""
-        return read_plain(data, read_settings(options, PlainOptions, "instance"))
+        """Return the instance if the file is a plain table of values and weights, or has rounds. Raises Refused."""
+        chosen = read_settings(options, PlainOptions, "instance")
+        return read_round(data, chosen) or read_plain(data, chosen)
 
     def solution(self, instance: object, solver: str, seed: int, found: Found, wall_s: float, cpu_s: float) -> Any:
         if isinstance(instance, PlainInstance):

@@ -5,7 +5,7 @@ In every time slot, a miner either offloads each of its streams of data to the e
 `PrivacyEnv` is one system of miners, `PrivacyVectorEnv` is a batch of systems, and `MinersEnv` has one agent per miner.
 All three follow `evaluation.Simulation`, and their observations are `trained.features`. Their settings are those of
 `edgora draw privacy --set`: N (miners), M (streams per miner), beta (weight of energy), w_P (weight of privacy), slots,
-and the constants of privacy.md 1.
+and the constants of privacy.md 1. `instance` names a file that has them.
 
 With at most four streams, a miner's action is an integer 0..2^M - 1, where bit m means that stream m is offloaded. With
 more streams it is an array of M bits. Every action is always allowed, so the action masks are all true. The reward is
@@ -37,6 +37,7 @@ from edgora.allocator.privacy.model import Instance, draw
 from edgora.allocator.privacy.policies import MAX_JOINT
 from edgora.allocator.privacy.slot import Bits, State, actions_to_bits
 from edgora.allocator.privacy.trained import bounds, feature_count, features
+from edgora.allocator.privacy.training import split_settings
 from edgora.foundation.numpy_values import takes_numpy
 from edgora.wire.errors import Refused
 
@@ -58,7 +59,7 @@ class PrivacyVectorEnv(VectorEnv[Floats32, Any, NDArray[Any]]):
         """Gymnasium passes `render_mode`, but nothing is rendered. Raises Refused for an invalid setting."""
         self.render_mode = render_mode
         self.num_envs = num_envs
-        self.instance = draw(0, settings)  # the seed 0, here and below, is a dummy: `reset` seeds the simulation
+        self.instance = _instance(settings)  # its seed 0, and that below, is a dummy: `reset` seeds the simulation
         self.single_observation_space, self.single_action_space = _spaces(self.instance)
         self.observation_space = batch_space(self.single_observation_space, num_envs)
         self.action_space = batch_space(self.single_action_space, num_envs)
@@ -170,7 +171,7 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
     def __init__(self, render_mode: None = None, **settings: object) -> None:
         """Raises Refused for an invalid setting."""
         self.render_mode = render_mode
-        self.instance = draw(0, settings)
+        self.instance = _instance(settings)
         self.possible_agents = [f"miner_{i}" for i in range(self.instance.N)]
         self.agents: list[str] = []
         self.observation_spaces = dict.fromkeys(self.possible_agents, _box(self.instance))
@@ -215,6 +216,11 @@ class MinersEnv(ParallelEnv):  # type: ignore[misc]  # pettingzoo publishes no t
     def _observe(self) -> dict[str, Floats32]:
         rows = features(self._simulation.state, self.instance)[0]
         return dict(zip(self.possible_agents, rows, strict=True))
+
+
+def _instance(settings: Mapping[str, object]) -> Instance:
+    known, unknown = split_settings(settings)
+    return draw(0, known | unknown)  # it refuses the unknown ones
 
 
 def _spaces(instance: Instance) -> tuple[spaces.Space[Any], spaces.Space[Any]]:

@@ -144,7 +144,7 @@ def _prepare_evaluation(seeds: range, settings: Settings) -> tuple[Instance, _Ev
     instance_settings, other_settings = split_settings(settings)
     options = read_settings(other_settings, _EvaluationSettings, "privacy evaluation")
     instance = draw(seeds[0], instance_settings)
-    return instance, options, instance.slots if "slots" in instance_settings else None
+    return instance, options, instance.slots if "slots" in settings else None
 
 
 def _resolve_policy(policy: str | Proposer, instance: Instance) -> tuple[str, Policy]:

@@ -12,12 +12,13 @@ import msgspec
 import numpy as np
 
 from edgora.allocator.formats.arrays import Count, Settings, Share
+from edgora.allocator.formats.files import read_named_instance
 from edgora.allocator.learn import training
 from edgora.allocator.learn.network import Arrays, read, read_header
 from edgora.allocator.learn.problem import Progress
 from edgora.allocator.learn.training import CheckpointArrays, LinearSchedule, Run
 from edgora.allocator.privacy.evaluation import Simulation, exact_averages, is_exact, offload_probabilities
-from edgora.allocator.privacy.model import Constants, Instance, SlotResult, SystemSettings, draw, make
+from edgora.allocator.privacy.model import Constants, Instance, SlotResult, SystemSettings, draw, load, make
 from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.slot import Bits
 from edgora.allocator.privacy.trained import build_policy, header, shipped_file
@@ -191,12 +192,19 @@ def settings_to_resume(out: Path, settings: Settings) -> Settings:
 
 
 def split_settings(settings: Settings) -> tuple[dict[str, object], dict[str, object]]:
-    """Split the settings into those of the instance and the rest."""
+    """Split the settings into those of the instance and the rest. Raises Refused.
+
+    An instance's file holds only such settings, so `instance` stands for them. Beside it, only `slots` may be set.
+    """
     instance_keys = {
         field.encode_name for kind in (SystemSettings, Constants) for field in msgspec.structs.fields(kind)
     }
     remaining = dict(settings)
-    return {key: remaining.pop(key) for key in instance_keys if key in settings}, remaining
+    stated = {key: remaining.pop(key) for key in instance_keys if key in settings}
+    if (path := remaining.pop("instance", None)) is not None:
+        instance = load(read_named_instance(path, stated.keys() - {"slots"}))
+        stated = {**describe_instance(instance), "slots": instance.slots, **stated}
+    return stated, remaining
 
 
 def describe_instance(instance: Instance) -> dict[str, object]:

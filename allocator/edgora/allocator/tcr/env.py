@@ -5,7 +5,7 @@ The reward is the trust-cost ratio (TCR) of that association with optimised reso
 
 from edgora.allocator.envs.association import AssociationEnv, ObservedInputs
 from edgora.allocator.formats.arrays import Ints
-from edgora.allocator.tcr.instance import draw
+from edgora.allocator.tcr.instance import draw, load
 from edgora.allocator.tcr.model import Decision, Instance
 from edgora.allocator.tcr.resources import optimise_resources, to_decision
 
@@ -15,6 +15,9 @@ _FINAL_MU = 1e-6
 
 class TcrEnv(AssociationEnv):
     draw = staticmethod(draw)
+
+    def load(self, data: bytes) -> list[Instance]:
+        return [load(data)]
 
     def observed_inputs(self, instance: Instance) -> ObservedInputs:
         snr = instance.gain * instance.pu_max[:, None] / (instance.params.N0 * instance.B)

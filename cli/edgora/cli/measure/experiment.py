@@ -88,6 +88,9 @@ def experiment(
         ),
     ] = None,
     tasks: Annotated[bool, typer.Option("--tasks", help="Write a row for each task of a scenario, too.")] = False,
+    rounds: Annotated[
+        bool, typer.Option("--rounds", help="Write each run's rounds too, as a file that solve and train read.")
+    ] = False,
     resume: Annotated[
         bool,
         typer.Option("--resume", help="Reuse pieces of your own policy or a running platform too, if it is unchanged."),
@@ -135,11 +138,14 @@ def experiment(
         if clock not in {None, "real"} or on != "here":
             detail = "a running platform is measured in real time, by one run after the other"
             raise Refused(detail, field="--node", fix="leave out --time and --on")
+        if rounds:
+            detail = "a running platform keeps its rounds itself"
+            raise Refused(detail, field="--rounds", fix="fetch them from a node's /v1/allocations/N")
         work = _running_work(name, {*grid.fixed, *grid.swept}, node, genesis_id, board, key, limit)
     elif key or limit or genesis_id or board != LOCAL_BOARD_URL:
         detail = "--key, --limit, --genesis-id and --board are for a running platform"
         raise Refused(detail, field="--node", fix="name one of its nodes with --node")
-    planned = Experiment(name, grid, out, places, clock, tasks=tasks, work=work)
+    planned = Experiment(name, grid, out, places, clock, tasks=tasks, rounds=rounds, work=work)
     grid = planned.grid
     options = {
         "--time": [clock] if clock else None,
@@ -152,7 +158,15 @@ def experiment(
         "--on": [on] if on != "here" else None,
     }
     words = [word for option, values in options.items() for value in values or [] for word in (option, value)]
-    words += [*("--tasks",) * tasks, *("--resume",) * resume, "--seeds", seeds, "--out", str(out)]
+    words += [
+        *("--tasks",) * tasks,
+        *("--rounds",) * rounds,
+        *("--resume",) * resume,
+        "--seeds",
+        seeds,
+        "--out",
+        str(out),
+    ]
     about = {"command": shlex.join(["edgora", "experiment", name, *words]), "data": [trace.source for trace in traces]}
     with open_workers(on) as pool, progress.status(f"0 of {len(grid):,} pieces") as status:
         finished = planned.run(about, show or (), pool, _progress_reporter(status), resume=resume)

@@ -21,8 +21,10 @@ from edgora.allocator.experiment.sweeps import Time
 from edgora.allocator.fleet.plan_messages import split_policies
 from edgora.allocator.outcomes import RunOutcome, mean_of_known
 from edgora.allocator.policies import policy_runner
+from edgora.allocator.recorded_rounds import round_json
 from edgora.deploy.accounts import Accounts
 from edgora.deploy.load import Load
+from edgora.deploy.reports.ledger_events import of_kind
 from edgora.deploy.reports.run import Report
 from edgora.deploy.scenario import Scenario
 from edgora.deploy.scenario.effects import unused_keys
@@ -32,6 +34,8 @@ from edgora.lab.experiments.fault_schedule import check_schedule
 from edgora.lab.experiments.watch import Watch
 from edgora.ue.plan import own_paths
 from edgora.wire.errors import NotFound, Refused, Unavailable
+from edgora.wire.market.events import RoundOpened
+from edgora.wire.market.transactions import RoundInstance
 
 DEMO_SCENARIO = "demo"
 """The name that selects the default scenario of `edgora demo`."""
@@ -44,12 +48,22 @@ _PLATFORM_FIGURES = ("total_p50_ms", "utility_share")
 class ScenarioWork:
     """Implements `allocator.experiment.pieces.Work`. Settings are dotted scenario keys, such as `fleet.ues`."""
 
-    def __init__(self, name: str, time: Time | None = None, *, tasks: bool = False, keys: Collection[str] = ()) -> None:
+    def __init__(
+        self,
+        name: str,
+        time: Time | None = None,
+        *,
+        tasks: bool = False,
+        rounds: bool = False,
+        keys: Collection[str] = (),
+    ) -> None:
         """`name` is a scenario file, the name of a bundled scenario, or `DEMO_SCENARIO`. Raises Refused.
 
-        `tasks` asks for a row for each task, and `keys` are those of the settings. One named `time` replaces `time`.
+        `tasks` asks for a row for each task, and `rounds` for each round's instance. `keys` are those of the settings.
+        One named `time` replaces `time`.
         """
         self.name, self._time, self._tasks, self._said = name, time, tasks, {""}
+        self._rounds = rounds
         scenario = self._scenario({}, seed=0)
         is_study = scenario.is_study or {"policy", "platform", "time"} & {*keys} or time is not None
         self.default_figures: tuple[str, ...] = _STUDY_FIGURES if is_study else _PLATFORM_FIGURES
@@ -76,6 +90,7 @@ class ScenarioWork:
             except NotFound as error:
                 raise Refused(error.detail, field="policy", fix=error.fix) from None
         inputs = [msgspec.to_builtins(scenario.public()), time, self._tasks or time == "real"]
+        inputs += ["with rounds"] * self._rounds
         policies = (scenario.policy, scenario.fleet.mining.policy, *split_policies(scenario.fleet.allocation))
         for policy in (*policies, *(server.policy for server in scenario.servers)):
             inputs += papers.outside_code(papers.split_policy_name(policy, "")[0])
@@ -91,10 +106,11 @@ class ScenarioWork:
         scenario, time = self._run_of(settings, seed)
         outcome: RunOutcome | None
         tables: Mapping[str, Columns] = {}
+        rounds: list[RoundInstance] = []
         if time != "real":
             from edgora.lab.policy_sim.run import VirtualRun
 
-            run = VirtualRun(scenario)
+            run = VirtualRun(scenario, rounds.append if self._rounds else None)
             outcome, more, plans = run.finish(), {}, run.plans.made
         else:
             watch = Watch(scenario.chaos.faults)
@@ -102,6 +118,8 @@ class ScenarioWork:
             if overload := overload_of(report.lag_ms):
                 fix = "leave it an idle core, send fewer tasks a second, or say --time virtual"
                 raise Unavailable(f"{overload}; {fix}")
+            if self._rounds:
+                rounds += (event.instance for _, event in of_kind(watch.events, RoundOpened))
             outcome, more = report.outcome, report_metrics(report)
             if outcome is not None:
                 costs, tables = watch.results(outcome)
@@ -114,7 +132,7 @@ class ScenarioWork:
         if scenario.workloads:  # else the report's count stands, which includes those that were meant to be refunded
             more.pop("tasks", None)
         keeps_tasks = self._tasks or time == "real"  # a live run is small, and cannot be repeated exactly
-        return detailed(outcome, time, more, tables, tasks=keeps_tasks)
+        return detailed(outcome, time, more, tables, tasks=keeps_tasks)._replace(rounds=[*map(round_json, rounds)])
 
     def _count_failed(self, plans: Sequence[tuple[str, str]]) -> int:
         """Say why a fallback has replaced plans. Raises Refused if it has replaced all of a policy."""

@@ -2,6 +2,7 @@
 
 import logging
 from collections import deque
+from collections.abc import Callable
 from functools import cached_property
 
 from edgora.allocator.columns import server_ids
@@ -56,8 +57,9 @@ def warn_of_unused_keys(scenario: Scenario) -> None:
 class VirtualRun:
     """A run that can stop at each round, each task that is ready or each frame, so that its caller decides."""
 
-    def __init__(self, scenario: Scenario) -> None:
-        self._scenario = scenario
+    def __init__(self, scenario: Scenario, on_round: Callable[[RoundInstance], None] | None = None) -> None:
+        """`on_round` is called with each round that the scenario's own policies decide."""
+        self._scenario, self._on_round = scenario, on_round
         city = self.city = scenario.build_city()
         errands = self._errands = errands_of(scenario, city)
         timeline = self._timeline = Timeline(-_SETUP_MS)
@@ -180,6 +182,8 @@ class VirtualRun:
     def _decide_rounds(self) -> None:
         allocators = self._allocators  # a wrong name is refused even if no round opens
         while (instance := self.next_round()) is not None:
+            if self._on_round is not None:
+                self._on_round(instance)
             for server, proposal in allocators.proposals(instance, self.experience(instance)):
                 self.propose(proposal, server)
 

@@ -199,13 +199,18 @@ def read_job(data: bytes) -> JobRequest:
 
 def refuse_paths(settings: Settings) -> None:
     """Raise Refused if a setting names a file of this machine."""
-    # On the command line, two settings take a path: `trace` to write a trace, and `file` to read a trained policy.
+    # On the command line, three settings take a path: a trace, a trained policy, and the instance of a training.
+    fixes = {
+        "trace": "set the job's own field trace to true",
+        "file": "give job:ID of a training job",
+        "instance": "train on a file with `edgora train`; to solve one, give its contents as the field instance",
+    }
     for key, value in settings.items():
-        if key == "trace" or (key == "file" and referenced_job_id(value) is None):
+        if key in fixes and not (key == "file" and referenced_job_id(value)):
             raise Refused(
                 f"settings.{key} is {value!r}: a job names no path of this machine",
                 field=f"settings.{key}",
-                fix="set the job's own field trace to true" if key == "trace" else "give job:ID of a training job",
+                fix=fixes[key],
             )
 
 
