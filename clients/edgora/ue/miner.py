@@ -8,6 +8,7 @@ advertised load. Then a real puzzle over the data is solved in one of two ways:
 
 A slot's privacy, cost, energy and latency come from the paper's model (`allocator.fleet.mining`), because
 energy cannot be measured here. The puzzle's time is measured, and so is what the decisions tell about the channel.
+A policy that learns is told that time.
 """
 
 import asyncio
@@ -20,7 +21,7 @@ import msgspec
 import numpy as np
 
 from edgora.allocator import papers
-from edgora.allocator.fleet.mining import Miner, MinerFactory, SlotObservation, guessed_share
+from edgora.allocator.fleet.mining import Miner, MinerFactory, PlayedSlot, SlotObservation, guessed_share, take_ended
 from edgora.allocator.registry import PolicyError
 from edgora.client import Order
 from edgora.client.kernels import order_for_kernel
@@ -182,6 +183,7 @@ async def mine(
     waiting_kb = baseline_kb = 0.0
     start = time.monotonic()
     slots: list[MinedSlot] = []
+    unlearnt: list[PlayedSlot] = []
     solving: list[asyncio.Task[None]] = []
     try:
         for number in range(mining.slots):
@@ -196,7 +198,8 @@ async def mine(
             new_kb = miner.draw_new_kb(rng)
             level = min(2, int(3.0 * await site.load()))  # the load in thirds: 0, 1 or 2
             observation = SlotObservation(new_kb, waiting_kb, channel_good=channel_good, load_level=level)
-            sent = await _decide(mining.policy, miner, observation)
+            sent = await _decide(mining.policy, miner, observation, take_ended(unlearnt, observation))
+            unlearnt.append(played := PlayedSlot(observation, sent))
             slot, left_kb = _model_slot(miner, observation, sent=sent)
             if baseline is not None:
                 own = observation._replace(waiting_kb=baseline_kb)
@@ -210,7 +213,9 @@ async def mine(
             if slot.puzzle_kb > 0.0:
                 puzzle_seed = seed * 1_000_003 + ue * 1_009 + number  # the primes keep runs and UEs apart
                 slot_puzzle = draw_puzzle(slot.puzzle_kb, mining.bits, puzzle_seed)
-                solving.append(asyncio.create_task(_solve(slot, site, slot_puzzle)))
+                solving.append(asyncio.create_task(_solve(slot, played, site, slot_puzzle)))
+            else:
+                played.met_ms = 0.0
             waiting_kb = left_kb
             if miner.draw_channel_flip(rng):
                 channel_good = not channel_good
@@ -223,9 +228,17 @@ async def mine(
     return slots
 
 
-async def _decide(policy: str, miner: Miner, observation: SlotObservation) -> bool:
+def learn_and_decide(miner: Miner, observation: SlotObservation, ended: list[PlayedSlot]) -> bool:
+    """Tell the policy how earlier slots have ended, and return whether it offloads now."""
+    if hasattr(miner, "learn"):
+        for slot in ended:
+            miner.learn(slot)
+    return miner.should_offload(observation)
+
+
+async def _decide(policy: str, miner: Miner, observation: SlotObservation, ended: list[PlayedSlot]) -> bool:
     try:
-        return await asyncio.to_thread(miner.should_offload, observation)
+        return await asyncio.to_thread(learn_and_decide, miner, observation, ended)
     except PolicyError:
         raise
     except Exception as error:  # a policy may raise anything
@@ -233,7 +246,7 @@ async def _decide(policy: str, miner: Miner, observation: SlotObservation) -> bo
         raise PolicyError(f"policy {policy} failed: {detail}", field="fleet.mining.policy") from error
 
 
-async def _solve(slot: MinedSlot, site: MiningUe, slot_puzzle: Puzzle) -> None:
+async def _solve(slot: MinedSlot, played: PlayedSlot, site: MiningUe, slot_puzzle: Puzzle) -> None:
     """Solve the puzzle where the slot's decision says, and write the result or the error into `slot`."""
     start = time.monotonic()
     try:
@@ -246,6 +259,8 @@ async def _solve(slot: MinedSlot, site: MiningUe, slot_puzzle: Puzzle) -> None:
         slot.verified = await asyncio.to_thread(verify_output, PUZZLE_KERNEL, slot_puzzle.plaintext, output)
     except EdgoraError as error:
         slot.error = error.detail
+    played.has_failed = not slot.verified
+    played.met_ms = slot.met_ms or 1000.0 * (time.monotonic() - start)
 
 
 def _model_slot(miner: Miner, observation: SlotObservation, *, sent: bool) -> tuple[MinedSlot, float]:

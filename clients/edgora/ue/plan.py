@@ -77,7 +77,10 @@ class Mining(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     """Settings for devices that mine in addition to sending tasks, under a privacy policy (privacy.md; `ue.miner`)."""
 
     policy: Annotated[str, msgspec.Meta(max_length=190)] = ""
-    """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no device mines."""
+    """The mining policy: a solver of the privacy paper, `PAPER:SOLVER` or `module:object`. If empty, no device mines.
+
+    `DRLO learn=true` [goes on learning](papers/privacy.md#8-on-a-device).
+    """
     ues: PositiveInt = 1
     """Number of devices that mine. They are the first devices that send a hash puzzle."""
     slots: Annotated[int, msgspec.Meta(ge=1, le=MAX_SLOTS)] = 10  # time slots in which a UE mines

@@ -40,7 +40,7 @@ from edgora.allocator.baas.shared_weights import split_gradient
 from edgora.allocator.baas.solvers import epsilon_greedy
 from edgora.allocator.baas.training import Learner, Memory, PaperOptions, Step
 from edgora.allocator.formats.arrays import Count, Discount, Floats, Floats32, Ints, Positive, Share
-from edgora.allocator.learn.network import Arrays, TrainableNetwork, Weights, initial_weights, with_prefix
+from edgora.allocator.learn.network import Arrays, Weights, initial_weights, with_prefix
 
 Width = Annotated[int, msgspec.Meta(ge=1, le=4096)]
 
@@ -89,22 +89,22 @@ class DeepQ(Learner):
         self._ablation = self.algo.partition("dqn-")[2]  # "no-alloc", "no-select" or ""
         self.header = policy_header(self.algo, params, options)
         self._is_shared = options.weights == "shared"
-        self._network = TrainableNetwork(
+        self.network = self.network_class(
             network(params, options.hidden, self.rng, shared=self._is_shared), options.polyak
         )
         self._memory = Memory(
             params,
             min(options.memory, options.slots + options.copies),
             by_server=options.reward == "server",
-            is_drawn=self.recording is None,
+            is_drawn=self.is_drawn,
         )
         # A checkpoint saves whatever is in `parts` and `tables`.
-        self.parts |= {"network": self._network, "memory": self._memory}
+        self.parts |= {"network": self.network, "memory": self._memory}
         self._warmup_stats = self.tables["warm"] = np.array([0.0, 0.0, np.inf, -np.inf])
         """The count, sum, minimum and maximum of the rewards during warm-up."""
 
     def policy_arrays(self) -> Arrays:
-        return with_prefix("net", self._network.weights)
+        return with_prefix("net", self.network.weights)
 
     def decide(self, slots: Slots, epsilon: float, rng: np.random.Generator) -> Choice:
         policy = FlatPolicy(self.policy_arrays(), self.header, int(rng.integers(2**63)))
@@ -122,13 +122,13 @@ class DeepQ(Learner):
         for _ in range(step.updates_due(options.updates_per_slot or (1.0 if options.copies == 1 else 0.1))):
             batch = self._memory.transitions(self.rng, options.batch).seen(options.view)
             next_features = network_inputs(batch.after, shared=self._is_shared)
-            target_heads = network_heads(self._network.target, next_features)
-            selector_heads = network_heads(self._network, next_features) if self._is_double else target_heads
+            target_heads = network_heads(self.network.target, next_features)
+            selector_heads = network_heads(self.network, next_features) if self._is_double else target_heads
             assign, level = greedy_heads(selector_heads, batch.after, self._ablation, self.rng)
             next_value = self._q_values(target_heads, *self._chosen_heads(assign, level))
             target = self._scale_rewards(batch.reward) + options.gamma * next_value
             features = network_inputs(batch.slots, shared=self._is_shared)
-            heads = network_heads(self._network, features)
+            heads = network_heads(self.network, features)
             index, weight = self._chosen_heads(batch.assign, np.searchsorted(LEVELS, batch.power))
             predicted = self._q_values(heads, index, weight)
             error = predicted - target
@@ -140,7 +140,7 @@ class DeepQ(Learner):
             gradient = head_gradient.reshape(heads.shape).astype(np.float32)
             if self._is_shared:
                 gradient = split_gradient(gradient, self.params.M)
-            self._network.adam_step(features.reshape(len(gradient), -1), gradient, options.rate)
+            self.network.adam_step(features.reshape(len(gradient), -1), gradient, options.rate)
             self.log_values(loss=np.square(error))
             self.updates += 1
 

@@ -10,7 +10,6 @@ is a step of time. A `Batch` plays one copy of the environment per seed; its `sl
 import importlib
 import time
 from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
@@ -29,7 +28,7 @@ from edgora.allocator.baas.training import implied_settings
 from edgora.allocator.formats.arrays import Count, Floats, Seed, Settings, StrictStruct
 from edgora.allocator.formats.files import check_seed, read_settings, seed_range
 from edgora.allocator.learn import intervals
-from edgora.allocator.learn.libraries import choose_library
+from edgora.allocator.learn.libraries import choose_library, library_defaults
 from edgora.allocator.learn.network import read_header
 from edgora.allocator.learn.problem import Evaluation, Note, Progress, Proposer, Statistic, Stopped, Trained, Trial
 from edgora.foundation.numpy_values import takes_numpy
@@ -211,7 +210,7 @@ class BaasLearning:
         params, recording, algo_settings = read_environment(settings, f"baas train {algo}")
         module: Any = importlib.import_module(f"edgora.allocator.baas.{LEARNERS[algo]}")
         arguments = read_settings(algo_settings, module.Arguments, f"baas algorithm {algo}")
-        with _library_defaults(library.name):
+        with library_defaults(library.name):
             trained: Trained = module.train(algo, params, arguments, seed, out, note, stopped, library.name, recording)
         return trained
 
@@ -278,14 +277,6 @@ def _implied_by(file: Path, implied: Settings) -> dict[str, object]:
     identity = run.get("identity", run) if isinstance(run, dict) else None  # a policy file has only the identity
     named = identity.get("settings") if isinstance(identity, dict) else None
     return {key: value for key, value in implied.items() if key not in named} if isinstance(named, dict) else {}
-
-
-def _library_defaults(library: str) -> AbstractContextManager[None]:
-    if library == "numpy":
-        return nullcontext()
-    from edgora.allocator.learn.torch_training import torch_defaults
-
-    return torch_defaults()
 
 
 def _prepare_evaluation(

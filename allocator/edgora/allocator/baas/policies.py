@@ -210,6 +210,7 @@ class FlatPolicy:
         self._may_idle = bool(header.get("idle", True))
         """Whether idling was an action in its training. If not, the sign of a head means nothing."""
         self.trained_params = _trained_params(header)
+        self.training_settings: Mapping[str, object] = header["run"]["settings"] if "run" in header else {}
         self.network = Perceptron.of(arrays, "net")
         U, M = self._trained_for[:2]
         self.takes_one_ue = (U, self._trained_for[2]) == (1, "paper")

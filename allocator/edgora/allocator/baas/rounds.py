@@ -18,6 +18,7 @@ in wei. For their plans to win, a scenario must set `prefer` to the policy's nam
 
 Where servers choose in turn (`greedy`, a Q-table), the fastest chooses first. The order of the servers' ids never
 favours a policy. The paper's learners ship with weights for one UE and four servers, which `small_rounds` plays.
+With the option `learn=true`, the networks go on learning from the tasks that end (`online`).
 
 With the option `profile=paper`, a solver selects among the waiting users as in the paper: uploads take no time, a second
 costs a token, and no server idles while a user waits. The learners then have weights for 20 UEs and 10 servers.
@@ -35,6 +36,7 @@ from typing import Literal
 import numpy as np
 
 from edgora.allocator.baas.model import IDLE, P_MAX, P_MIN, Params, Slots, grant, grant_all, read_params
+from edgora.allocator.baas.online import OnlineSolver
 from edgora.allocator.baas.policies import SOLVERS, WEIGHTS, FlatPolicy, Policy, Solver, TablePolicy
 from edgora.allocator.baas.problem import UserPolicy
 from edgora.allocator.baas.round_slots import slot_of
@@ -44,6 +46,7 @@ from edgora.allocator.baas.view import Order, View
 from edgora.allocator.formats.arrays import Ints, Settings, StrictStruct
 from edgora.allocator.formats.files import read_settings
 from edgora.allocator.greedy import assign_in_order
+from edgora.allocator.learn.libraries import split_online
 from edgora.allocator.learn.problem import Proposer
 from edgora.allocator.live import LiveRound
 from edgora.allocator.solvers import Found, Search, solver_of
@@ -93,13 +96,21 @@ class BaasRounds:
 
     def solver(self, name: str, settings: Settings) -> object:
         """Return the named solver. Raises NotFound for an unknown name and Refused for an invalid option."""
+        online, settings = split_online(settings)
         if "profile" in settings:
+            if online is not None:
+                raise Refused(
+                    "learn is true, and profile=paper only follows its weights", field="learn", fix="leave one out"
+                )
             return _Selection.of(name, settings)
         flat = WEIGHTS / f"{name}-1x4.npz"  # the paper's learners, trained for live rounds
-        return solver_of("baas", SOLVERS, name, {"file": str(flat), **settings} if flat.is_file() else settings)
+        solver = solver_of("baas", SOLVERS, name, {"file": str(flat), **settings} if flat.is_file() else settings)
+        return solver if online is None else OnlineSolver(solver, online)
 
-    def search(self, solver: Solver | _Selection, instance: object, search: Search) -> Found:
+    def search(self, solver: Solver | _Selection | OnlineSolver, instance: object, search: Search) -> Found:
         """Grant hash power in a work round. Otherwise play slots until one assigns nothing or time runs out."""
+        if isinstance(solver, OnlineSolver) and isinstance(instance, LiveRound):
+            return Found(solver.plan(instance, search))
         policy = solver.policy(search.seed)
         policy = SmallPolicy.of(policy) or PaddedPolicy.of(policy) or policy
         if isinstance(instance, GrantsInstance):

@@ -77,9 +77,7 @@ class StructQ(Learner):
         }
         """The online networks: `pair` is q, `block` is v, and `state` is V."""
         self._target = {name: network.target for name, network in self._online.items()}
-        self._memory = Memory(
-            self.params, min(options.memory, options.slots + options.copies), is_drawn=self.recording is None
-        )
+        self._memory = Memory(self.params, min(options.memory, options.slots + options.copies), is_drawn=self.is_drawn)
         self.parts |= {**self._online, "memory": self._memory}
         self._centre = self.tables["centre"] = np.zeros(())
         """The mean reward of the first step, over the parallel environments. It is subtracted from every reward."""

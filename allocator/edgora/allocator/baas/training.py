@@ -20,7 +20,7 @@ from edgora.allocator.baas.model import Choice, Params, SlotResult, Slots
 from edgora.allocator.baas.recorded import Recording, batch_of, environment_settings
 from edgora.allocator.baas.view import Order, View
 from edgora.allocator.formats.arrays import Count, Floats, Ints, Settings, Share, StrictStruct
-from edgora.allocator.learn.network import TrainableNetwork
+from edgora.allocator.learn.libraries import network_class
 from edgora.allocator.learn.problem import Note, Stopped, Trained
 from edgora.allocator.learn.replay import Replay
 from edgora.allocator.learn.training import Agent, CheckpointArrays, LinearSchedule, Run, train_agent
@@ -116,11 +116,15 @@ class Learner(Agent):
         seed: int,
         library: str = "numpy",
         recording: Recording | None = None,
+        *,
+        is_drawn: bool = True,
     ) -> None:
         """`options` are the algorithm's `Arguments`. Raises Refused if the algorithm does not support `params`."""
-        self.network_class = _network_class(library)
+        self.network_class = network_class(library)
         """The class of the networks, which decides the library that trains them."""
-        self.algo, self.params, self.options, self.recording = algo, params, options, recording
+        self.algo, self.params, self.options = algo, params, options
+        self.is_drawn = is_drawn and recording is None
+        """Whether it learns from drawn slots, and not from a file's or a platform's."""
         stream = Stream(params, np.random.default_rng(seed), min(options.copies, options.slots))
         self._explore_rng, self.rng = (np.random.default_rng(part) for part in np.random.SeedSequence(seed).spawn(2))
         self._batch = batch_of(stream, recording)
@@ -153,14 +157,6 @@ class Learner(Agent):
     @abstractmethod
     def learn(self, step: Step) -> None:
         """Store the transitions of a step, and make the updates that are due."""
-
-
-def _network_class(library: str) -> type[TrainableNetwork]:
-    if library == "numpy":
-        return TrainableNetwork
-    from edgora.allocator.learn.torch_network import TorchNetwork  # importing torch takes seconds
-
-    return TorchNetwork
 
 
 def train(

@@ -3,6 +3,7 @@
 In each slot, new data arrives at the UE, which either offloads all its data to a server or keeps it.
 """
 
+from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
 import numpy as np
@@ -42,6 +43,27 @@ class SlotPayoff(NamedTuple):
     latency_ms: float
 
 
+@dataclass(slots=True, eq=False)
+class PlayedSlot:
+    """A slot's decision, and what has come of it so far."""
+
+    observation: SlotObservation
+    offloaded: bool
+    met_ms: float | None = None
+    """The measured time until its puzzle was solved or had failed. None while that is under way."""
+    has_failed: bool = False
+    next_observation: SlotObservation | None = None
+
+
+def take_ended(slots: list[PlayedSlot], observation: SlotObservation) -> list[PlayedSlot]:
+    """Remove and return those of a UE's slots whose puzzles have ended, as its next slot begins with `observation`."""
+    if slots:
+        slots[-1].next_observation = slots[-1].next_observation or observation
+    ended = [slot for slot in slots if slot.met_ms is not None]
+    slots[:] = (slot for slot in slots if slot.met_ms is None)
+    return ended
+
+
 def guessed_share(sent: ArrayLike, good: ArrayLike) -> float:
     """Return the share of slots in which an observer guesses the channel from the decision. Chance gives 0.5.
 
@@ -77,6 +99,9 @@ class Miner(Protocol):
         ...
 
     def payoff(self, observation: SlotObservation, *, offloaded: bool) -> SlotPayoff: ...
+
+    # Two methods are optional. `met_reward(slot)` returns the reward of a `PlayedSlot` with its measured time, and
+    # `learn(slot)` is told each one whose puzzle has ended before the UE's last slot begins.
 
 
 class MinerFactory(Protocol):

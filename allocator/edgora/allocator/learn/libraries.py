@@ -7,13 +7,14 @@ torch takes seconds to import, so it is imported only once it has been chosen.
 """
 
 import importlib.util
+from contextlib import AbstractContextManager, nullcontext
 from importlib.metadata import version
 from pathlib import Path
 from typing import NamedTuple
 
 from edgora.allocator.formats.arrays import Settings, StrictStruct
 from edgora.allocator.formats.files import read_settings
-from edgora.allocator.learn.network import read_header
+from edgora.allocator.learn.network import TrainableNetwork, read_header
 from edgora.foundation.extras import install_command
 from edgora.wire.errors import Refused
 
@@ -36,6 +37,22 @@ NUMPY = Library("numpy")
 class _Wish(StrictStruct, frozen=True):
     library: str | None = None
     device: str = "cpu"
+
+
+class _Online(StrictStruct, frozen=True):
+    learn: bool = False
+    library: str | None = None
+
+
+def split_online(settings: Settings) -> tuple[Settings | None, dict[str, object]]:
+    """Return a live policy's settings for `choose_library` if it is to `learn`, and its other options. Raises Refused."""
+    others = dict(settings)
+    wish = read_settings(
+        {key: others.pop(key) for key in _Online.__struct_fields__ if key in others}, _Online, "policy"
+    )
+    if wish.library is not None and not wish.learn:
+        raise Refused(f"library is {wish.library!r}, and nothing is learnt", field="library", fix="add learn=true")
+    return {"library": wish.library} if wish.learn else None, others
 
 
 def choose_library(
@@ -77,6 +94,22 @@ def choose_library(
         raise Refused(detail, field="library", fix="install it again, or train with --library numpy") from None
     check_device(wish.device)
     return Library("torch", wish.device), others
+
+
+def network_class(library: str) -> type[TrainableNetwork]:
+    if library == "numpy":
+        return TrainableNetwork
+    from edgora.allocator.learn.torch_network import TorchNetwork  # importing torch takes seconds
+
+    return TorchNetwork
+
+
+def library_defaults(library: str) -> AbstractContextManager[None]:
+    if library == "numpy":
+        return nullcontext()
+    from edgora.allocator.learn.torch_training import torch_defaults
+
+    return torch_defaults()
 
 
 def _library_of_run(out: Path) -> str | None:

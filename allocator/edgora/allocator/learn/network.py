@@ -178,6 +178,13 @@ class TrainableNetwork(Perceptron):
         # Adam's moments: moving averages of the gradient and of its square.
         self._mean, self._square = ({name: np.zeros_like(w) for name, w in weights.items()} for _ in range(2))
 
+    def start_from(self, weights: Weights) -> None:
+        """Copy trained weights into the network and its target. Raises Refused if they have other shapes."""
+        if {name: w.shape for name, w in weights.items()} != {name: w.shape for name, w in self.weights.items()}:
+            raise Refused("policy: its layers are not those that its training's settings name", field="policy")
+        for name, weight in weights.items():
+            self.weights[name][...] = self.target.weights[name][...] = weight
+
     def adam_step(self, x: Floats, loss_gradient: Floats, rate: float) -> None:
         """Take one Adam step at learning rate `rate` and update the target. See `gradient` for the other arguments."""
         self._steps += 1

@@ -34,7 +34,7 @@ from typing import Annotated
 
 import msgspec
 import numpy as np
-from numpy.typing import DTypeLike
+from numpy.typing import DTypeLike, NDArray
 
 from edgora.allocator.formats.arrays import Count, Discount, Floats32, Ints, Positive, Share
 from edgora.allocator.learn.network import Arrays, Floats, Perceptron, TrainableNetwork, initial_weights, with_prefix
@@ -89,9 +89,9 @@ class DeepAgent(Agent):
         raise NotImplementedError
 
 
-class _Drlo(DeepAgent):
+class DrloAgent(DeepAgent):
     def start(self) -> None:
-        self._view = view = view_of(self.options.view, self.instance)
+        self.view = view = view_of(self.options.view, self.instance)
         # The shape and the type of each field of a transition.
         observation = ((view.inputs,), np.float32)
         action = ((view.heads, 1), np.int64)
@@ -99,15 +99,24 @@ class _Drlo(DeepAgent):
         self.build_network(view.heads * view.choices, seen=observation, action=action, reward=reward, after=observation)
 
     def transitions_per_slot(self) -> int:
-        return self._view.rows
+        return self.view.rows
 
     def step(self, slot: int) -> None:
         # Each row of the view acts epsilon-greedily. There is one system, so [0] drops the batch axis.
-        view = self._view
+        view = self.view
         observation = view.observe(self.simulation.state)[0]
-        action = self.epsilon_greedy(self._q_values(self.network, observation), slot)
-        reward = self.options.reward_scale * view.rewards(self.play(view.offloaded(action[None])).reward[0])
-        next_observation = view.observe(self.simulation.state)[0]
+        action = self.choose(observation, slot)
+        rewards = self.play(view.offloaded(action[None])).reward[0]
+        self.learn(observation, action, rewards, view.observe(self.simulation.state)[0])
+
+    def choose(self, observation: Floats32, slot: int) -> Ints:
+        return self.epsilon_greedy(self._q_values(self.network, observation), slot)
+
+    def learn(
+        self, observation: Floats32, action: Ints, rewards: NDArray[np.float64], next_observation: Floats32
+    ) -> None:
+        """Store a slot's transitions, and make one update. `rewards` has one for each miner."""
+        reward = self.options.reward_scale * self.view.rewards(rewards)
         self.memory.add(seen=observation, action=action[:, :, None], reward=reward, after=next_observation)
         if len(self.memory) >= self.options.batch:
             self.update(self.options.lr)
@@ -127,7 +136,7 @@ class _Drlo(DeepAgent):
 
     def _q_values(self, network: Perceptron, observations: Floats) -> Floats:
         """Return the Q-values for `observations`, with shape (rows, heads, choices)."""
-        return network(observations).reshape(-1, self._view.heads, self._view.choices)
+        return network(observations).reshape(-1, self.view.heads, self.view.choices)
 
     def policy_arrays(self) -> Arrays:
         return with_prefix("q", self.network.weights)
@@ -149,7 +158,7 @@ class DeepLearner(EpsilonGreedyLearner, frozen=True):
 class Drlo(DeepLearner, frozen=True):
     """Options of DRLO."""
 
-    agent = _Drlo
+    agent = DrloAgent
     kind = "network"  # the kind of policy file with `view=miner`; see `trained`
     algo = "DRLO"
 

@@ -7,15 +7,24 @@ Symbols: D1 is the new data, one of K sizes from D1_lo on in steps of `grid`. D0
 of time). E, L and P are energy, latency and privacy.
 """
 
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
 import numpy as np
 
 from edgora.allocator import own_policies, registry
-from edgora.allocator.fleet.mining import SlotObservation, SlotPayoff
+from edgora.allocator.fleet.mining import PlayedSlot, SlotObservation, SlotPayoff
+from edgora.allocator.formats.policy_options import split_options
+from edgora.allocator.learn.libraries import split_online
+from edgora.allocator.learn.network import Arrays, read
 from edgora.allocator.privacy.model import Instance, draw
-from edgora.allocator.privacy.policies import Policy
+from edgora.allocator.privacy.online import OnlineDrlo
+from edgora.allocator.privacy.policies import Plan, Policy
 from edgora.allocator.privacy.problem import LEARNERS, policy_of
 from edgora.allocator.privacy.slot import State
 from edgora.allocator.privacy.trained import load, load_shipped
+from edgora.wire.errors import Refused
 
 _BUDGET_S = 30.0
 """Time budget for a solver that has to compute or train its policy, seconds."""
@@ -51,6 +60,18 @@ class PrivacyMiner:
             latency_ms=1000.0 * result.L.item(),
         )
 
+    def met_reward(self, slot: PlayedSlot) -> float:
+        """Return the paper's reward with the measured latency. A puzzle that has failed takes at least the deadline."""
+        assert slot.met_ms is not None
+        payoff = self.payoff(slot.observation, offloaded=slot.offloaded)
+        met_ms = max(slot.met_ms, 1000.0 * self.instance.constants.tau * slot.has_failed)
+        return payoff.reward + self.instance.model.latency_price * (payoff.latency_ms - met_ms) / 1000.0
+
+    def learn(self, slot: PlayedSlot) -> None:
+        if isinstance(self.policy, OnlineDrlo) and slot.next_observation is not None:
+            before, after = _to_state(slot.observation), _to_state(slot.next_observation)
+            self.policy.learn(before, self.met_reward(slot), after, offloaded=slot.offloaded)
+
 
 class PrivacyMiners:
     """Implements `edgora.allocator.fleet.mining.MinerFactory`."""
@@ -62,9 +83,18 @@ class PrivacyMiners:
 
         `policy` is a solver's name, `module:object`, `FILE.npz` or `job:ID`. A solver that learns uses the weights that ship
         with the package, if there are any. Otherwise the policy is computed or trained during this call.
+        `DRLO learn=true` goes on learning.
         """
         instance = draw(0, {"beta": beta})  # seed 0, and defaults for the other settings
-        if (weights := own_policies.trained_file(policy)) is not None:
+        policy, options = split_options(policy)
+        online, others = split_online(options)
+        if others:
+            detail = f"a mining policy has no option {min(others)}"
+            raise Refused(detail, field=min(others), fix="give only learn and library")
+        weights = own_policies.trained_file(policy)
+        if online is not None:
+            return PrivacyMiner(instance, OnlineDrlo(instance, *_weights(policy, weights, instance), online))
+        if weights is not None:
             return PrivacyMiner(instance, load(weights, instance)[0])
         pretrained = load_shipped(policy, instance) if policy in LEARNERS else None
         chosen = pretrained or policy_of(registry.policy("privacy", policy).propose(instance, _BUDGET_S))
@@ -72,6 +102,16 @@ class PrivacyMiners:
 
     def needs_training(self, policy: str, beta: float) -> bool:
         return policy in LEARNERS and load_shipped(policy, draw(0, {"beta": beta})) is None
+
+
+def _weights(policy: str, file: Path | None, instance: Instance) -> tuple[Arrays | None, Mapping[str, Any]]:
+    """Return the arrays and the header with which a policy begins to learn. Only DRLO is trained for that."""
+    if file is not None:
+        return read(file, "policy")
+    if policy != "DRLO":
+        return None, {}
+    plan: Plan = registry.policy("privacy", policy).propose(instance, _BUDGET_S).plan
+    return plan.arrays, plan.header
 
 
 def _to_state(observation: SlotObservation) -> State:

@@ -184,7 +184,6 @@ def _of_servers(scenario: Scenario, run: Run) -> Iterator[_Rule]:
         "servers.*.delay_ms",
         "links keep it only with enforce = true",
     )
-    yield run == "simulated", "fleet.mining.clock", "only a live miner computes its own puzzles"
 
 
 def _of_phones(scenario: Scenario) -> Iterator[_Rule]:

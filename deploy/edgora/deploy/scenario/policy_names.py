@@ -20,14 +20,14 @@ def check_policy_name(name: str, field: str, part: papers.Part = "rounds", defau
     """
     ours = papers.bundled()
     stated = name
-    name, options = split_options(name) if part == "rounds" else (name, {})
+    name, options = split_options(name) if part != "plans" else (name, {})
     paper, solver = papers.split_policy_name(name, default)
     if not name or paper not in ours or solver.endswith(".npz") or solver.startswith("job:"):
         return
     known = [f"{key}:{each}" for key, one in ours.items() if getattr(one, part) for each in one.solvers]
     known += [each.partition(":")[2] for each in known if each.startswith(f"{default}:")]
     known += _BUILT_IN if part == "rounds" else ()
-    if name in known and options:
+    if name in known and options and part == "rounds":
         _check_options(stated, field)
     if name in known or not known or (":" in solver and _may_be_a_module(name, solver, known)):
         return

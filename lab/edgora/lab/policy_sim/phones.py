@@ -41,7 +41,7 @@ class Phones:
         """For each task of a graph that has ended."""
         self._waiting_for: dict[int, list[Trip]] = {}
 
-    def send(self, errand: CountedTask) -> None:
+    def send(self, errand: CountedTask, on_end: Callable[[TaskOutcome], None] | None = None) -> None:
         """Begin a task that arrives now. Only those that are numbered and meant to be paid are counted."""
         job = errand.job
         outcome = TaskOutcome(
@@ -54,7 +54,7 @@ class Phones:
             graph=job.graph,
         )
         self.under_way += 1
-        self._when_ready(Trip(errand, outcome, job, errand.fuel_used, job.at_ms))
+        self._when_ready(Trip(errand, outcome, job, errand.fuel_used, job.at_ms, on_end=on_end))
 
     def _when_ready(self, trip: Trip) -> None:
         job, now_ms = trip.part, self._timeline.now_ms
@@ -188,6 +188,8 @@ class Phones:
             self._has_result[outcome.task] = outcome.latency_ms is not None
             for child in self._waiting_for.pop(outcome.task, ()):
                 self._timeline.after(0, self._when_ready, child)
+        if trip.on_end is not None:
+            trip.on_end(outcome)
         self.under_way -= 1
         if not self.under_way:
             self._on_idle()

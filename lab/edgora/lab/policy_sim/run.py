@@ -77,9 +77,9 @@ class VirtualRun:
         timeline.at(0.0, plans.begin, self._platform)
         if accounts.prices.deciders:
             timeline.at(0.0, self._set_asks)
-        self._miners: Miners | None = None
+        self.miners: Miners | None = None
         if scenario.fleet.mining.policy:
-            self._miners = Miners(scenario, city, self._platform, timeline, self._phones, errands)
+            self.miners = Miners(scenario, city, self._platform, timeline, self._phones, errands)
         if errands:
             timeline.at(errands[0].job.at_ms, self._arrive)
 
@@ -101,6 +101,11 @@ class VirtualRun:
     def ended(self) -> list[TaskOutcome]:
         """The tasks whose fate is known so far, in the order in which it became known."""
         return self._phones.ended
+
+    def slow_down(self, server: int, factor: float, at_s: float) -> None:
+        """From a second of the run on, let a server of the market take so many times as long, and advertise as before."""
+        assert isinstance(self._platform, MarketPlatform), "an ideal platform has no adverts"
+        self._timeline.at(1000 * at_s, self._platform.servers.slow_down, server, factor)
 
     def warn_of_rows(self) -> None:
         """Name each file of tasks whose rows are left out, repeated or shifted in time."""
@@ -171,7 +176,7 @@ class VirtualRun:
             tasks=sorted(self.ended, key=lambda task: task.task),
             rounds=self._platform.rounds,
             rounds_decided=self._platform.rounds_decided,
-            more=self.plans.figures() | self._platform.close() | (self._miners.figures() if self._miners else {}),
+            more=self.plans.figures() | self._platform.close() | (self.miners.figures() if self.miners else {}),
         )
         return self._accounts.close(outcome)
 
@@ -201,7 +206,7 @@ class VirtualRun:
     def _must_stop(self) -> bool:
         if self._platform.open_round is not None or self._phones.undecided:
             return True
-        is_mining = self._miners is not None and self._miners.slots_left > 0
+        is_mining = self.miners is not None and self.miners.slots_left > 0
         return not self._phones.under_way and self._arrived == len(self._errands) and not is_mining
 
     def _arrive(self) -> None:

@@ -173,6 +173,10 @@ class Servers:
     def compute_ms(self, server: int, fuel: int, pace: int | None = None) -> float:
         return 1000 * fuel / (pace or self._machines[server].speed)
 
+    def slow_down(self, server: int, factor: float) -> None:
+        machine = self._machines[server]
+        machine.speed = max(1, round(machine.speed / factor))
+
     def take_lane(self, server: int, compute_ms: float, start_ms: float | None = None) -> float:
         """Start a run in the lane that is free first. Return when it ends."""
         free_ms = self._machines[server].free_ms

@@ -34,6 +34,7 @@ class Trip:
     upload_air_ms: float = 0.0
     worth: float = 0.0
     """The price of its workload. The errand has the bid."""
+    on_end: Callable[[TaskOutcome], None] | None = None
 
     def lap(self, now_ms: float) -> float:
         """End a stage, and return how long it took."""
