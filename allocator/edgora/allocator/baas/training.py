@@ -222,7 +222,7 @@ class Memory(Replay):
         """With `by_server`, it stores each server's part of the reward."""
         self._params, self._by_server = params, by_server
         per_ue, per_server = (params.U,), (params.M,)
-        self._slot_shapes = {
+        self._slot_shapes: dict[str, tuple[int, ...]] = {
             "d": per_ue,
             "xi": per_ue,
             "tau": per_ue,

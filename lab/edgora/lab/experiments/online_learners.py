@@ -2,7 +2,7 @@
 
     python -m edgora.lab.experiments.online_learners [FIRST_SEED]
 
-It takes ten seeds, by default from 101 on. The runs were designed on seed 1. Both agents begin with the shipped weights.
+It takes ten seeds, by default from 101 on. The runs were designed on seed 1. `NO` never sends a puzzle.
 """
 
 import sys
@@ -23,10 +23,10 @@ Halves = dict[str, list[float]]
 """Each figure's mean before and after the change."""
 
 
-def baas(options: str, seed: int) -> Halves:
+def baas(policy: str, seed: int) -> Halves:
     """The fastest server of `rush` falls to a third of its advertised speed, under the short tasks alone."""
     query = load(Path("rush"), {}).workloads[0]
-    changes = {"seed": seed, "policy": f"baas:ddqn{options}", "city.seconds": 2 * _HALF_S}
+    changes = {"seed": seed, "policy": policy, "city.seconds": 2 * _HALF_S}
     run = VirtualRun(msgspec.structs.replace(load(Path("rush"), changes), workloads=(query,)))
     run.slow_down(0, 3, at_s=_HALF_S)
     tasks = run.finish().tasks
@@ -37,9 +37,9 @@ def baas(options: str, seed: int) -> Halves:
     }
 
 
-def privacy(options: str, seed: int) -> Halves:
+def privacy(policy: str, seed: int) -> Halves:
     """All servers of `paper-privacy` fall to the speed of a phone."""
-    changes = {"seed": seed, "fleet.mining.policy": f"DRLO{options}", "fleet.mining.slots": 2 * _HALF_SLOTS}
+    changes = {"seed": seed, "fleet.mining.policy": policy, "fleet.mining.slots": 2 * _HALF_SLOTS}
     scenario = load(Path("paper-privacy"), changes)
     run, factor = VirtualRun(scenario), scenario.virtual.processor_speed / scenario.fleet.mining.clock
     for server in range(scenario.sellers):
@@ -51,13 +51,15 @@ def privacy(options: str, seed: int) -> Halves:
 
 
 def main(first_seed: int = 101) -> None:
-    for trial in (baas, privacy):
-        pairs = [(trial("", seed), trial(" learn=true", seed)) for seed in range(first_seed, first_seed + 10)]
-        for name in pairs[0][0]:
+    trials = {baas: ("baas:ddqn", "baas:ddqn learn=true"), privacy: ("DRLO", "DRLO learn=true", "NO")}
+    for trial, policies in trials.items():
+        runs = [[trial(policy, seed) for seed in range(first_seed, first_seed + 10)] for policy in policies]
+        for name in runs[0][0]:
             for half, when in enumerate(("before", "after")):
-                frozen, learning = np.array([[agent[name][half] for agent in pair] for pair in pairs]).T
-                difference = spread((learning - frozen).tolist(), ("+.2f", ".2f")).text
-                print(f"{trial.__name__}, {name}, {when}: frozen {frozen.mean():.2f}, learning {difference}")
+                frozen, *others = np.array([[run[name][half] for run in of_policy] for of_policy in runs])
+                print(f"{name}, {when}: {policies[0]} {frozen.mean():.2f}")
+                for policy, values in zip(policies[1:], others, strict=True):
+                    print(f"  {policy}: {spread((values - frozen).tolist(), ('+.2f', '.2f')).text}")
 
 
 if __name__ == "__main__":
