@@ -51,6 +51,11 @@ MUTANTS = {
         "honest-shared/neighbour:unrunnable",
         "ban",
     ),
+    "a native checker is timed against a result that was filed late": Mutant(
+        Edit("edgora.market.audits.waits", "min((filed_ms, *", "min((task.result.done_ms, *"),
+        "native-validator-executes-verified/result:late",
+        "ban",
+    ),
     "sampled audits are not paid": Mutant(
         Edit("edgora.market.audits.verdicts", "audit_pay.book_debt(execution, task, auditors)", "pass"),
         "honest/",

@@ -72,7 +72,7 @@ SCENES: Mapping[str, Scene] = (
         for prefix in ("", "native-")
         for suffix, verify in (("", False), ("-verified", True))
         for name, (source, executor) in _ROLES.items()
-        if not prefix or name in {"validator", "stranger-executes", "honest"}
+        if not prefix or name in {"validator", "validator-executes", "stranger-executes", "honest"}
     }
     | {
         f"{name}-channel": Scene(*_ROLES[name], verify=False, channel=True)
@@ -80,6 +80,7 @@ SCENES: Mapping[str, Scene] = (
     }
     | {
         "honest-shared": Scene(*_ROLES["honest"], verify=False, is_shared=True),
+        "honest-verified-shared": Scene(*_ROLES["honest"], verify=True, is_shared=True),
         "honest-channel-shared": Scene(*_ROLES["honest"], verify=False, channel=True, is_shared=True),
         "stranger-shared": Scene(*_ROLES["stranger"], verify=False, is_shared=True),
         "stranger-members": _within_limit(Scene(*_ROLES["stranger"], verify=False, for_members=True)),

@@ -132,6 +132,7 @@ def quick_plans(seed: int) -> list[Plan]:
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed),
         Plan("stranger-members", prying, 0, seed),
         Plan("native-validator-verified", dawdling, 0, seed),
+        Plan("native-validator-executes-verified", [(Deviation("result", "late"),)], 0, seed),
         *with_packs,
         *ahead,
     ]

@@ -4,7 +4,7 @@
     one differs, or one is missing for too long  auditors are drawn, and a late confirmation still counts
 
 A confirmation can only confirm. A checker does not know where the executor will stop, so an honest one can end
-elsewhere. Hence the first filing of a checker is never held against it, even if it has been drawn as an auditor since.
+elsewhere. Hence the first filing of a checker never costs it stake, even if it has been drawn as an auditor since.
 """
 
 from msgspec.structs import replace

@@ -6,12 +6,14 @@ executor, whose checkers must wait for it. Its own figure is compared with those
 """
 
 from collections.abc import Sequence
+from itertools import chain
 
 from edgora.market.audits.filings import filing_of
 from edgora.market.model.execution import Execution
 from edgora.market.model.records import Filing, Task, TimedCheckers
 from edgora.market.tasks import bans, standstills
 from edgora.market.tasks.late_checkers import LATE_MS
+from edgora.market.tasks.soonest import core_sellers
 from edgora.wire.market import times
 from edgora.wire.market.terms import WHOLE_CORE
 from edgora.wire.market.transactions import OfferFlag
@@ -50,17 +52,17 @@ def _judge_times(execution: Execution, task: Task, ends_ms: dict[int, int], conf
     """`ends_ms` has when each checker confirmed, or the present if it has not."""
     assert task.result is not None
     assert task.executor is not None
-    offer, done_ms = task.offer, task.result.done_ms
-    needed_ms = max(0, min((done_ms, *(ends_ms[server] for server in confirming))) - task.assigned_ms)
+    offer, filed_ms, is_native = task.offer, task.result.filed_ms, execution.kind_of(task.offer).is_paid_by_time
+    needed_ms = max(0, min((filed_ms, *(ends_ms[server] for server in confirming))) - task.assigned_ms)
     for server, end_ms in ends_ms.items():
         if _is_slow(execution, task, server, end_ms - task.assigned_ms, needed_ms):
             bans.note(execution, task, server, "SLOW")
-        elif end_ms > done_ms + LATE_MS:
+        elif end_ms > (filed_ms if is_native else task.result.done_ms) + LATE_MS:
             bans.note(execution, task, server, "LATE")
         else:
             bans.forget_lateness(execution, offer, server)
-    took_ms = done_ms - task.assigned_ms
-    if execution.kind_of(offer).is_paid_by_time:
+    took_ms = filed_ms - task.assigned_ms
+    if is_native:
         figures, per_ms = sorted(spent for _, spent in task.run.timings), FUEL_PER_MS * offer.cores
         took_ms = task.result.filing.fuel_used // per_ms
         needed_ms = figures[execution.f] // per_ms if len(figures) > execution.f else took_ms
@@ -69,21 +71,31 @@ def _judge_times(execution: Execution, task: Task, ends_ms: dict[int, int], conf
 
 
 def _is_slow(execution: Execution, task: Task, server: int, took_ms: int, needed_ms: int) -> bool:
-    """The input's transfer excuses a server, and so does the other work on its cores. A paced one takes what it advertises.
+    """The input's transfer excuses a server, and so does the other work on its cores. A study's servers are paced.
 
-    The output's does not, because the ledger knows only its limit, which is generous.
+    The output's transfer does not, because the ledger knows only its limit, which is generous.
     """
     state, offer = execution.state, task.offer
-    if took_ms <= _SLOW_FACTOR * needed_ms + _SLOW_MS or not (cores := execution.terms_of(state.servers[server]).cores):
+    if took_ms <= _SLOW_FACTOR * needed_ms + _SLOW_MS or not core_sellers(execution, execution.sellers()):
         return False
     advert, octets = state.servers[offer.source].advert, offer.input_octets + offer.file_bytes
-    transfers_ms = 0 if advert is None else times.transfer_ms(octets, advert.uplink)
-    others = (state.tasks[offer_id] for offer_id in state.assigned)
-    busy_cores = offer.cores + sum(
-        other.offer.cores
-        for other in others
-        if other.executor == server
-        or any(c.server == server and c.is_at_work for c in state.checkers_of(other.offer_id))
-    )
-    shared_ms = max(needed_ms, needed_ms * busy_cores * WHOLE_CORE // max(cores, WHOLE_CORE))
-    return took_ms > _SLOW_FACTOR * shared_ms + _SLOW_MS + transfers_ms
+    transfer_ms = 0 if advert is None or server == offer.source else times.transfer_ms(octets, advert.uplink)
+    cores = max(execution.terms_of(state.servers[server]).cores, WHOLE_CORE)
+    busy_ms = offer.cores * took_ms + _other_work_ms(execution, task, server, task.assigned_ms + took_ms)
+    shared_ms = max(needed_ms, needed_ms * busy_ms * WHOLE_CORE // (took_ms * cores))
+    return took_ms > _SLOW_FACTOR * shared_ms + _SLOW_MS + transfer_ms
+
+
+def _other_work_ms(execution: Execution, task: Task, server: int, until_ms: int) -> int:
+    """Return for how long other tasks have held a server's cores since this one was assigned, also those that have ended."""
+    state, now_ms, total_ms = execution.state, execution.now_ms, 0
+    for other in map(state.tasks.__getitem__, chain.from_iterable(state.tasks_by_state.values())):
+        if other.executor is None or 0 < other.ended_ms <= task.assigned_ms or other.offer_id == task.offer_id:
+            continue
+        ends_ms = [auditor.by_ms for auditor in other.auditors if auditor.server == server]
+        ends_ms += [now_ms for each in state.checkers_of(other.offer_id) if each.server == server and each.is_at_work]
+        if other.executor == server:
+            ends_ms.append(now_ms if other.result is None else other.result.filed_ms)
+        end_ms = min(max(ends_ms, default=0), other.ended_ms or now_ms, until_ms)
+        total_ms += other.offer.cores * max(0, end_ms - max(other.assigned_ms, task.assigned_ms))
+    return total_ms

@@ -90,18 +90,35 @@ def test_slow_runs_that_were_under_way_together_count_once():
     assert bans(world) == {}
 
 
-def test_another_users_load_excuses_a_slow_run():
+@pytest.mark.parametrize(("load_ms", "is_noted"), [(8_500, False), (0, True)])
+def test_another_users_load_excuses_a_slow_run_for_as_long_as_it_has_lasted(load_ms, is_noted):
     world = Cores(cores=1_000)
     other = world.funded_ue()
-    for _ in range(3):
-        world.assigned(other, flags=OfferFlag.AUDITABLE | OfferFlag.AT_SOURCE)
-    for _ in range(2):
-        world.id = world.assigned(world.ue, flags=VERIFY | OfferFlag.AT_SOURCE)
-        world.run(2_000)
-        check(world, *world.checkers(world.id))
-        world.run(7_000)
+    own = world.assigned(world.ue, flags=VERIFY | OfferFlag.AT_SOURCE)
+    load = [world.assigned(other, flags=OfferFlag.AT_SOURCE) for _ in range(3)]
+    world.id = own
+    world.run(min(load_ms, 2_000))
+    check(world, *world.checkers(own))
+    world.run(max(0, load_ms - 2_000))
+    for world.id in load:
         world.ends(**RUN)
-    assert bans(world) == {}
+    world.id = own
+    world.run(9_000 - load_ms)
+    world.ends(**RUN)
+    assert (0 in world.market.execution.state.setbacks(world.ue.address, 0)) == is_noted
+
+
+@pytest.mark.parametrize("advert", [{"uplink": 1_000}, {"cores": 0}])
+def test_no_advert_excuses_a_slow_source(advert):
+    world = Cores()
+    world.sell(0, **advert)
+    for _ in range(2):
+        world.id = world.assigned(world.ue, flags=VERIFY | OfferFlag.AT_SOURCE, input_octets=10_000, output_octets=10)
+        check(world, *world.checkers(world.id))
+        world.run(9_000)
+        world.ends(**RUN)
+        world.bill()
+    assert bans(world) == {0: "SLOW"}
 
 
 def test_an_executor_that_lies_at_once_makes_no_checker_look_slow():
