@@ -106,7 +106,7 @@ def quick_plans(seed: int) -> list[Plan]:
         (Deviation("answer", "never"),),
         (Deviation("calls", "forged"),),
     ]
-    cancel = Deviation("cancel", "at-once")
+    cancel, tight = Deviation("cancel", "at-once"), Deviation("function", "tight")
     with_packs = [
         Plan("validator-channel", in_channel, 0, seed),
         Plan("honest-channel", [(Deviation("cancel", "midway"), Deviation("silence", "reported"))], 0, seed),
@@ -132,7 +132,7 @@ def quick_plans(seed: int) -> list[Plan]:
         Plan("stranger-verified", [(), (lie,), (lie, Deviation("audit", "copied"))], 0, seed),
         Plan("stranger-members", prying, 0, seed),
         Plan("native-validator-verified", dawdling, 0, seed),
-        Plan("native-validator-executes-verified", [(Deviation("result", "late"),)], 0, seed),
+        Plan("native-validator-executes-verified", [(Deviation("result", "late"),), (tight,)], 0, seed),
         *with_packs,
         *ahead,
     ]

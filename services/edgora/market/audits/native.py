@@ -28,6 +28,8 @@ from edgora.wire.market import events
 from edgora.wire.market.transactions import PAID_CODES, Reason, ResultCode, TaskState
 from edgora.wire.tasks.environments import backed_fuel
 
+_ENDED = frozenset((ResultCode.OK, ResultCode.TRAP))
+
 
 def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_time: bool = False) -> None:
     audit, result, executor = task.audit, task.result, task.executor
@@ -57,7 +59,7 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
     if awaits_timing and _may_be_timed_later(execution, task):
         draw_auditors(execution, task, LAST_DRAW, seed=keccak(audit.seed + execution.block_hash), witness=None)
         return
-    if agreeing:
+    if agreeing and runs[agreeing[0]].code in _ENDED:  # a quicker server may not have met the limit
         waits.judge(execution, task, runs[agreeing[0]], [server for server in runs if server not in agreeing])
     if executor in agreeing:
         code, digest, fuel = result.filing.code, result.filing.result_digest, result.filing.fuel_used
@@ -69,7 +71,7 @@ def evaluate(execution: Execution, task: Task, *, is_draw_over: bool, is_out_of_
         _pay(execution, task, list(runs), charge)
     else:
         # If only a slow server has met a limit, another attempt may well succeed.
-        all_have_ended = all_have_run and all(run.code in {ResultCode.OK, ResultCode.TRAP} for run in runs.values())
+        all_have_ended = all_have_run and all(run.code in _ENDED for run in runs.values())
         _end_free(execution, task, "RESULTS_DIFFER" if all_have_ended else "NO_VERDICT")
 
 
