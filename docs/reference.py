@@ -209,7 +209,7 @@ def table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
 
 def format_default(default: object) -> str:
     """Format a default value as TOML, with underscores between the thousands of an integer."""
-    if default is None or default == "":
+    if default is None or default is msgspec.UNSET or default == "":
         return "-"
     text = json.dumps(msgspec.to_builtins(default, enc_hook=str), ensure_ascii=False)
     return f"`{re.sub(r'(?<=[0-9])(?=([0-9]{3})+(?![0-9.]))', '_', text) if isinstance(default, int) else text}`"

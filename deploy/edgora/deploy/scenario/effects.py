@@ -184,6 +184,7 @@ def _of_servers(scenario: Scenario, run: Run) -> Iterator[_Rule]:
         "servers.*.delay_ms",
         "links keep it only with enforce = true",
     )
+    yield not scenario.enforce, "servers.*.slowdown", "servers keep to their speeds only with enforce = true"
 
 
 def _of_phones(scenario: Scenario) -> Iterator[_Rule]:

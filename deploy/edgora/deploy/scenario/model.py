@@ -127,7 +127,12 @@ class Scenario(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=
         if self.servers and index < MIN_NODES:  # it has capacity for no task
             fastest = max(self.servers, key=lambda server: server.speed or 0)  # so that it can audit every task
             return msgspec.structs.replace(
-                self.servers[0], speed=self.servers[0].speed and fastest.speed, capacity=1, slots=1, radio=False
+                self.servers[0],
+                speed=self.servers[0].speed and fastest.speed,
+                capacity=1,
+                slots=1,
+                radio=False,
+                slowdown=msgspec.UNSET,
             )
         paced = CITY_SERVERS[index % len(CITY_SERVERS)]
         return paced if self.is_paced else paced.unpaced()

@@ -154,6 +154,8 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     """In place of `compute_w`: its chips' energy constant. A cycle takes kappa x speed^2 joules."""
     pricing: Model | None = None
     """The [policy that sets its ask](markets.md) during a study: `load` or `module:object`. `ask` is then its cost."""
+    slowdown: Annotated[float, msgspec.Meta(ge=1, le=1_000)] | msgspec.UnsetType = msgspec.UNSET  # 0.10.0 lacks the key
+    """With `enforce`, its runs take so many times as long as its advertised speed promises."""
 
     def __post_init__(self) -> None:
         if self.kappa and (self.compute_w or not self.speed):
@@ -166,6 +168,11 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     def full_w(self) -> float | None:
         """Its power with all slots busy, if it states that or `kappa`."""
         return self.kappa * self.speed**3 * (self.slots or 1) if self.kappa and self.speed else self.compute_w
+
+    @property
+    def run_factor(self) -> float:
+        """Its `slowdown`, or 1."""
+        return self.slowdown or 1.0
 
     @property
     def fine_ask(self) -> int:
@@ -184,6 +191,7 @@ class Server(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, frozen=Tr
     def advert_settings(self) -> dict[str, Any]:
         """Return the keyword arguments for `node.host.settings.AdvertSettings`."""
         terms = {name: getattr(self, name) for name in ("speed", "capacity", "slots", "ask", "uplink", "forward")}
+        terms["slowdown"] = self.slowdown or None
         return {name: value for name, value in terms.items() if value is not None} | {
             "position_m": [self.x_m, self.y_m]
         }

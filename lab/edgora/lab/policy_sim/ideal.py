@@ -50,6 +50,7 @@ class IdealPlatform(Platform):
         self._addresses, self._asks = addresses, accounts.asks
         sites = self._sites = city.sites[: scenario.sellers]
         servers = range(len(sites))
+        self._slowdowns = [scenario.server(server).run_factor for server in servers]
         self._slots = Slots(scenario, sites, accounts.asks)
         self._free = self._slots.free
         self._ids = np.array(servers, np.object_)  # so that a list of them makes no new integers
@@ -223,6 +224,7 @@ class IdealPlatform(Platform):
         self._slots.add(server, -1)
         speed = share.speed if share is not None and share.server == server else self._sites[server].speed
         outcome.executor, outcome.queue_ms, outcome.compute_ms = server, trip.lap(now_ms), 1000 * trip.fuel_used / speed
+        outcome.compute_ms *= self._slowdowns[server]
         outcome.value_gwei = self._accounts.value_gwei(part.fuel, part.input_bytes, bid, trip.source, server)
         self._accounts.computed(outcome, server, trip.fuel_used, speed)
         there_ms = now_ms + self._accounts.devices.wire_ms(trip.source, server, part.input_bytes, now_ms)

@@ -71,6 +71,7 @@ class _Machine:
     advert: Advert
     speed: int
     """The fuel/s of a run that no plan slows down."""
+    slowdown: float
     free_ms: list[float]
     """A heap of the times at which each lane is free. A lane is a slot if the server is paced, and else its core."""
     nearest: list[int]
@@ -110,6 +111,7 @@ class Servers:
         return _Machine(
             advert,
             speed=advert.speed if self._enforces else max(advert.speed, self._model.processor_speed),
+            slowdown=server.run_factor if self._enforces else 1.0,
             free_ms=[-_ADVERT_MS] * (advert.slots if server.speed else 1),
             nearest=others[: self._market.execution.f + 1],
             draws=AuditChain(signers[index] + self._ledger.genesis.id[:12], self._draws),
@@ -171,7 +173,8 @@ class Servers:
             self._works[offer_id].run(server, task)
 
     def compute_ms(self, server: int, fuel: int, pace: int | None = None) -> float:
-        return 1000 * fuel / (pace or self._machines[server].speed)
+        machine = self._machines[server]
+        return 1000 * fuel * machine.slowdown / (pace or machine.speed)
 
     def slow_down(self, server: int, factor: float) -> None:
         machine = self._machines[server]
@@ -243,7 +246,7 @@ class Servers:
         filing = ResultHash(offer_id, ResultCode.OK, digest, work.fuel_used, held=(proof,))
         # Only an executor is paced: an auditor computes as fast as it can.
         speed = max(self._machines[server].speed, self._model.processor_speed)
-        done_ms = self.take_lane(server, self.compute_ms(server, work.fuel_used, speed))
+        done_ms = self.take_lane(server, 1000 * work.fuel_used / speed)
         self._timeline.at(done_ms, self._ledger.file, server, Kind.RESULT_HASH, filing)
 
 

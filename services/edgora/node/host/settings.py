@@ -79,6 +79,8 @@ class AdvertSettings(BaseModel):
     position_m: tuple[float, float] | None = None  # where the server stands on the map, in metres
     fuel_scale: Annotated[int, Field(ge=1)] = 1
     """For studies: a paced run takes as long as if it had used so many times its fuel."""
+    slowdown: Annotated[float, Field(ge=1, le=1_000)] = 1.0
+    """For studies, with `enforce`: a run takes so many times as long as the advert promises."""
     enforce: bool = False
     """For experiments: the server is as slow as it advertises. Each task takes the time that `speed` and the uplinks
     imply. Otherwise they are only promises, and a task ends as soon as it can.

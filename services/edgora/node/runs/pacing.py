@@ -44,13 +44,13 @@ class Pace:
     """The speed in fuel/s. None means full speed: the UE has no share."""
     reason: Reason | None
     """Why this speed was chosen. None if the UE has no share."""
-    scale: int = 1
-    """The setting `advert.fuel_scale`."""
+    scale: float = 1
+    """The product of the settings `advert.fuel_scale` and `advert.slowdown`."""
 
     @property
     def metered(self) -> int | None:
         """The speed in the fuel that the sandbox counts."""
-        return self.speed and max(1, self.speed // self.scale)
+        return self.speed and max(1, int(self.speed // self.scale))
 
 
 def pace(offer_id: bytes, share: int | None, advertised: int, fuel_limit: int, left_ms: int) -> Pace:
@@ -71,7 +71,9 @@ class Pacing:
 
     name = "pacing"
 
-    def __init__(self, member: Member, bus: Bus, default_speed: int, *, enforces: bool = False, scale: int = 1) -> None:
+    def __init__(
+        self, member: Member, bus: Bus, default_speed: int, *, enforces: bool = False, scale: float = 1
+    ) -> None:
         """`default_speed` is used while this server has no advert on the ledger."""
         self._enforces, self._scale = enforces, scale
         self.share_uplinks(Uplinks(), lambda: 1000 * asyncio.get_running_loop().time())

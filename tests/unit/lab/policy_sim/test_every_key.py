@@ -36,7 +36,7 @@ OTHER: dict[str, dict[str, Any]] = {
     "plan.": {"cancelled": 2, "expired": 2},
     "servers.0.": {"speed": 9e6, "capacity": 1_000, "slots": 5, "ask": 11, "uplink": 1e5, "forward": 9e6, "x_m": 90,
                    "y_m": 90, "radio": False, "delay_ms": 0.5, "compute_w": 3, "kappa": 1e-20, "policy": "absent:Policy",
-                   "pricing": {"model": "load", "target": 0}},
+                   "pricing": {"model": "load", "target": 0}, "slowdown": 3},
     "fleet.": {"ues": 7, "tasks": 5, "long_tasks": 1, "rate_per_s": 9, "arrivals": "times.csv", "area_m": 900,
                "kernels": {"sobel": 1}, "margin": [70, 80], "desired_ms": 1, "patience_ms": 30, "deposit_gwei": 1,
                "bandwidth_hz": 1e6, "power_w": 0.01, "fading": "rayleigh", "allocation": "dpe:gucaa", "burst": 3,
