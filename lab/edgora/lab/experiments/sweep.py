@@ -39,6 +39,8 @@ from edgora.wire.market.transactions import RoundInstance
 
 DEMO_SCENARIO = "demo"
 """The name that selects the default scenario of `edgora demo`."""
+BOUND = "bound"
+"""In place of a policy, it asks for the most utility that any policy could earn."""
 _MAX_WHY_CHARS = 1_000
 _STUDY_FIGURES = ("missed_share", "utility", "latency_p50_ms", "energy_j", "latency_p95_ms", "fairness")
 _DEVICE_FIGURES = ("missed_share", "cost", "latency_mean_ms", "device_energy_j", "offloaded_share", "latency_p95_ms")
@@ -84,7 +86,13 @@ class ScenarioWork:
         if settings.get("enforce") is False and scenario.enforce:
             self._say("enforce = false has no effect: the ideal platform and comparisons of times turn it on")
         Accounts(scenario, city)  # it refuses a device policy that cannot be made
-        if scenario.policy:
+        if scenario.policy == BOUND:
+            from edgora.lab.policy_sim.bound import check_bounded  # cvxpy takes a second to import
+
+            if time == "real":
+                raise Refused("the bound is for simulated runs", field="--time", fix="say --time virtual")
+            check_bounded(scenario)
+        elif scenario.policy:
             try:
                 policy_runner(scenario.policy, 0, {})
             except NotFound as error:
@@ -104,6 +112,10 @@ class ScenarioWork:
 
     def run(self, settings: Settings, seed: int) -> Mapping[str, Cell] | Detailed:
         scenario, time = self._run_of(settings, seed)
+        if scenario.policy == BOUND:
+            from edgora.lab.policy_sim.bound import utility_bound
+
+            return {"policy": BOUND, "time": time, "utility": utility_bound(scenario)}
         outcome: RunOutcome | None
         tables: Mapping[str, Columns] = {}
         rounds: list[RoundInstance] = []
