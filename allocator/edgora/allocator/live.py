@@ -40,7 +40,7 @@ from edgora.allocator.solvers import Found
 from edgora.allocator.table import REJECTED, Plan, Table, fill_greedily
 from edgora.allocator.view import Ended, RoundView, Surroundings
 from edgora.market.mining import grants
-from edgora.market.model.rules import MAX_POLICY_OCTETS, Refusal, long_seats, memory_weight
+from edgora.market.model.rules import GWEI, MAX_POLICY_OCTETS, Refusal, long_seats, memory_weight
 from edgora.wire.encoding.codec import encode, to_u128
 from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import EdgoraError, Refused
@@ -152,6 +152,15 @@ class LiveRound(RoundView):
     @property
     def work(self) -> Floats:
         return np.array([task.fuel_limit for task in self.instance.tasks], np.float64)
+
+    @cached_property
+    def utility(self) -> Floats:
+        return self.worth.astype(np.float64) / GWEI
+
+    @cached_property
+    def share(self) -> Floats:
+        shares: Floats = self.weight / np.maximum(self.room + self.used, 1)[:, None]
+        return shares
 
     @cached_property
     def task_ids(self) -> tuple[str, ...]:

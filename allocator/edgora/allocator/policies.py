@@ -4,6 +4,7 @@ A live round allocates the open tasks of a running platform. A paper is the pack
 
     greedy-global, associated    the built-in policies (`greedy`)
     deadline                     another, which needs the times of a round
+    adaptive                     another, which learns from round to round (`adaptive`)
     SOLVER                       a solver of the paper mta
     PAPER:SOLVER                 a solver of another paper that supports live rounds, for example baas:pair-q
     module:object                a user's policy
@@ -31,6 +32,7 @@ from edgora.allocator.solvers import Found, Search, read_table_answer, solver_of
 from edgora.wire.errors import Refused
 
 _BUILT_IN: Mapping[str, type[Any]] = {"greedy-global": GreedyGlobal, "associated": Associated, "deadline": Deadline}
+_ADAPTIVE = "adaptive"
 
 
 class _BuiltInSolvers:
@@ -67,7 +69,7 @@ def paper_of(name: str) -> str | None:
     """Return the paper whose problem the named policy solves. A built-in policy and `module:object` have none."""
     name = split_options(name)[0]
     paper, unprefixed = papers.split_policy_name(name, papers.DEFAULT_PAPER)
-    return paper if name not in _BUILT_IN and (":" not in name or unprefixed != name) else None
+    return paper if name not in {*_BUILT_IN, _ADAPTIVE} and (":" not in name or unprefixed != name) else None
 
 
 def is_bundled(name: str) -> bool:
@@ -100,6 +102,12 @@ def policy_runner(name: str, seed: int, settings: Settings) -> PolicyRunner:
 
 
 def _runner(name: str, options: Settings, seed: int, settings: Settings) -> PolicyRunner:
+    if name == _ADAPTIVE:
+        from edgora.allocator.adaptive import Adaptive  # only it needs scipy
+
+        if given := {**options, **settings}:
+            raise Refused(f"{name} has no options", field=min(given), fix="leave them out")
+        return PolicyRunner(_BuiltInSolvers(), name, seed, {}, Adaptive())
     if name in _BUILT_IN:
         return PolicyRunner(_BuiltInSolvers(), name, seed, {**options, **settings}, None)
     paper, unprefixed = papers.split_policy_name(name, papers.DEFAULT_PAPER)

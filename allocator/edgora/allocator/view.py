@@ -82,6 +82,14 @@ class RoundView(ABC):
         return np.zeros(self.n)
 
     @property
+    def utility(self) -> Floats:
+        return self.table.value
+
+    @property
+    def share(self) -> Floats:
+        return self.table.weights() / np.where(self.table.room > 0, self.table.room, np.nan)[:, None]
+
+    @property
     def free_in(self) -> Floats:
         return np.zeros(self.n)
 

@@ -109,7 +109,7 @@ def test_the_fields_of_a_live_round() -> None:
 def test_every_field_of_the_manual_has_its_shape_on_file_and_live() -> None:
     page = (Path(__file__).parents[3] / "docs/reference/studies.md").read_text()
     fields = re.findall(r"^\| `(\w+)` \| ([nm2,]*) ?\|", page, re.MULTILINE)
-    assert len(fields) == 19
+    assert len(fields) == 21
     mta = registry.problem("mta")
     plain = mta.load_instance(b"value[0],value[1],weight,room\n1,2,3,4\n5,6,7,8\n9,9,9\n")
     for instance in (mta.draw(1, {"n": 3, "m": 5}), plain, LiveRound(ROUND)):

@@ -8,7 +8,7 @@ from edgora.allocator import papers
 from edgora.allocator.formats.policy_options import split_options
 from edgora.wire.errors import Refused
 
-_BUILT_IN = ("greedy-global", "associated", "deadline")
+_BUILT_IN = ("greedy-global", "associated", "deadline", "adaptive")
 _SLIP = 0.75
 """A prefix that is so similar to one of ours is taken for a slip of the hand."""
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from edgora.allocator import papers
 from edgora.deploy.reports.run import Report
 
-_BUILT_IN = {"greedy", "greedy-global", "associated", "deadline"}
+_BUILT_IN = {"greedy", "greedy-global", "associated", "deadline", "adaptive"}
 
 
 def decisions(report: Report) -> list[tuple[str, str]]:
