@@ -13,6 +13,8 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -64,12 +66,40 @@ def trades(found: Any) -> str:
     return bars("trades", "gas of one trade", {f"{row['system']}: {row['way']}": row["gas"] for row in found})
 
 
+def policies(found: Any) -> str:
+    """Plot the cases with many loads, and give each case's range in a table."""
+    cases = {case: list(rows) for case, rows in groupby(found, itemgetter("case"))}
+    plotted = [case for case, rows in cases.items() if len(rows) > 2]
+    figure = Figure(figsize=(8, 3.2), layout="constrained")
+    for axes, case in zip(figure.subplots(1, len(plotted)), plotted, strict=True):
+        loads = [row["load"] for row in cases[case]]
+        for policy, style in {"bound": "k--", "adaptive": "o-", "default": "s-", "qlearning": "^-"}.items():
+            axes.plot(loads, [row["utility"][policy] for row in cases[case]], style, label=policy, markersize=4)
+        axes.set(
+            title=f"rush: {case}", xlabel="rate of short tasks, times the usual one", ylabel="utility, gwei", ylim=0
+        )
+    figure.axes[0].legend()
+    figure.savefig(DOCS / "images/policies.png", dpi=100, metadata={"Software": None})
+
+    def shares(rows: Any, *others: str) -> str:
+        return ", ".join(f"{r['utility']['adaptive'] / max(r['utility'][p] for p in others):.2f}" for r in rows)
+
+    rivals = [policy for policy in found[0]["utility"] if policy not in {"adaptive", "bound"}]
+    head = ["case", "loads", "`adaptive` / best other", "`adaptive` / `default`", "`adaptive` / `bound`"]
+    lines = (
+        [case, ", ".join(str(row["load"] or 1) for row in rows)]
+        + [shares(rows, *others) for others in (rivals, ["default"], ["bound"])]
+        for case, rows in cases.items()
+    )
+    return f"![Utility against load](images/policies.png)\n\n{table(head, *lines)}"
+
+
 def newcomer(found: Any) -> str:
     rows = ([cell(row.get(key)) for key in ("what", "seconds", "cpu_s")] for row in found)
     return table(["what", "seconds", "processor seconds"], *rows)
 
 
-FROM_JSON: dict[str, Callable[[Any], str]] = {"gas": gas, "trades": trades, "newcomer": newcomer}
+FROM_JSON: dict[str, Callable[[Any], str]] = {"gas": gas, "trades": trades, "newcomer": newcomer, "policies": policies}
 """What writes the sections whose command is not `edgora bench`."""
 
 

@@ -27,9 +27,10 @@ def blocks(kind: str) -> list[str]:
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """The page's files, in the working directory."""
     made = tmp_path_factory.mktemp("own")
-    [mine, policies], [scenario] = blocks("python"), blocks("toml")
+    [mine, policies, wary], [scenario] = blocks("python"), blocks("toml")
     (made / "mine.py").write_text(mine)
     (made / "my_policies.py").write_text(policies)
+    (made / "wary.py").write_text(wary)
     (made / "mine.toml").write_text(scenario)
     with pytest.MonkeyPatch.context() as here:
         here.chdir(made)
@@ -40,7 +41,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 def fresh(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each verb begins as in a process of its own, and has to put the working directory in the path itself."""
     monkeypatch.setattr(sys, "path", [place for place in sys.path if place])
-    for module in ("mine", "my_policies"):
+    for module in ("mine", "my_policies", "wary"):
         monkeypatch.delitem(sys.modules, module, raising=False)
 
 
@@ -60,6 +61,13 @@ def test_twenty_lines_miss_fewer_deadlines_than_the_best_plan_of_each_round(monk
     assert_shown("docs/policies.md", run(command), varying=FIGURE)  # the page has the means of more seeds
     told = msgspec.json.decode(run(f"{command} --show missed_share --json"))
     assert told["order"]["missed_share"].endswith("mine:Edf")
+
+
+@pytest.mark.usefixtures("folder")
+def test_twenty_lines_learn_that_a_server_is_slow() -> None:
+    assert len(blocks("python")[2].splitlines()) <= 22
+    told = msgspec.json.decode(run(f"{blocks('sh')[-1].replace('1..30', '1..3')} --show missed_share --json"))
+    assert told["order"]["missed_share"].endswith("wary:Wary")
 
 
 def test_on_instances(folder: Path) -> None:
