@@ -71,13 +71,12 @@ def policies(found: Any) -> str:
     cases = {case: list(rows) for case, rows in groupby(found, itemgetter("case"))}
     plotted = [case for case, rows in cases.items() if len(rows) > 2]
     figure = Figure(figsize=(8, 3.2), layout="constrained")
-    for axes, case in zip(figure.subplots(1, len(plotted)), plotted, strict=True):
+    for axes, case in zip(figure.subplots(1, len(plotted), sharey=True), plotted, strict=True):
         loads = [row["load"] for row in cases[case]]
         for policy, style in {"bound": "k--", "adaptive": "o-", "default": "s-", "qlearning": "^-"}.items():
             axes.plot(loads, [row["utility"][policy] for row in cases[case]], style, label=policy, markersize=4)
-        axes.set(
-            title=f"rush: {case}", xlabel="rate of short tasks, times the usual one", ylabel="utility, gwei", ylim=0
-        )
+        axes.set(title=f"rush: {case}", xlabel="rate of short tasks, times the usual one", ylabel="utility, gwei")
+    figure.axes[0].set_ylim(0)
     figure.axes[0].legend()
     figure.savefig(DOCS / "images/policies.png", dpi=100, metadata={"Software": None})
 
