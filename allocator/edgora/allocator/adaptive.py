@@ -7,7 +7,7 @@
    that grows with its laxity. A pair's gain is its surplus less that value of waiting.
 4. Tasks choose in the order of their gains. One without a gain waits, even beside a free server.
 
-The constants were chosen on seeds 1 to 12 of the scenarios in benchmarks.md. None has a unit.
+The constants but `_FORGET_AFTER` were chosen on seeds 1 to 12 of the scenarios in benchmarks.md. None has a unit.
 """
 
 import math
@@ -26,10 +26,12 @@ _MOST_TASKS, _MOST_DEADLINES = 512, 10
 """Recent tasks are at most so many, and at most so many median deadlines old."""
 _DECAY = 0.8
 """The weight that a server's earlier runs keep when another one ends."""
+_FORGET_AFTER = 64
+"""A server that has had none of so many ended tasks is believed again. Its next chance then costs few of all tasks."""
 _PRIOR = 0.03
 """The advert counts as a run of this share of the task's time, so that the jitter of tiny runs condemns no long one."""
 _LATE_SHARE = 0.02
-"""Of its utility, for a pair that is predicted to be late. It is not 0, so that a slow server can prove itself again."""
+"""Of its utility, for a pair that is predicted to be late. It is not 0, since the prediction may be wrong."""
 _GRACE = 0.3
 """The share of their median deadline for which recent tasks may use the servers beyond the present."""
 _TEMPERATURE = 0.02
@@ -54,14 +56,16 @@ class Adaptive:
         self._rows = defaultdict[int, int](count().__next__)
         """The index of each server that was ever seen, by its id."""
         self._recent: dict[str, _Task] = {}
-        self._servers = np.zeros((3, 0))
-        """For each: the decaying sums of its predicted and its actual run times, and its last price."""
+        self._servers = np.zeros((4, 0))
+        """For each: the decaying sums of its predicted and actual run times, its last price, and the others' runs since its own."""
         self._least_wait = math.inf
         """The time that the platform needs to fill a free slot."""
 
     def propose(self, instance: LiveRound, budget_s: float) -> Plan:  # noqa: ARG002 - its steps are bounded
-        rows = self._rows_of(instance)
         self._learn_speeds(instance)
+        if not (instance.n and instance.m):
+            return instance.table.rejected()
+        rows = self._rows_of(instance)
         self._remember(instance, rows)
         arrivals, deadlines, terms = map(np.array, zip(*self._recent.values(), strict=True))
         utility, time, share = terms[:, :, rows].transpose(1, 2, 0)
@@ -99,7 +103,12 @@ class Adaptive:
         for ended in instance.ended:
             task, row = self._recent.get(ended.id), self._rows.get(ended.server)
             if task is not None and row is not None and math.isfinite(task.terms[1, row] + ended.run_time):
-                self._servers[:2, row] = _DECAY * self._servers[:2, row] + (task.terms[1, row], ended.run_time)
+                predicted = task.terms[1, row]
+                actual = max(ended.run_time, predicted * math.isnan(ended.work))  # to fail early is not to be quick
+                self._servers[:2, row] = _DECAY * self._servers[:2, row] + (predicted, actual)
+                self._servers[3] += 1
+                self._servers[3, row] = 0
+                self._servers[:2, self._servers[3] >= _FORGET_AFTER] = 0
                 self._least_wait = min(self._least_wait, max(0.0, ended.latency - ended.run_time))
 
     def _remember(self, instance: LiveRound, rows: Ints) -> None:

@@ -29,6 +29,7 @@ def utility(outcome: RunOutcome) -> float:
     return outcome.figures()["utility"] or 0.0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "settings", "loser", "winner"),
     [
@@ -79,6 +80,28 @@ def test_adaptive_leaves_a_server_that_proved_too_slow_while_others_come_and_go(
     assert policy.decide(a_round(3, (4, 9, 12)), None).pairs == ((0, chosen),)
 
 
+def test_a_server_that_was_slow_once_gets_its_work_back() -> None:
+    policy, chosen = SolePolicy("adaptive"), [4]
+    policy.decide(a_round(1), None)
+    for number in range(2, 80):
+        ended = ended_after(number, chosen[-1], 3_000 if number == 2 else 1_000)
+        chosen += [server for _, server in policy.decide(a_round(number), None, ended).pairs]
+    assert chosen == [4] + [9] * 64 + [4] * 14
+
+
+def test_a_run_that_fails_at_once_makes_no_server_look_quick() -> None:
+    policy = SolePolicy("adaptive")
+    policy.decide(a_round(1), None)
+    policy.decide(a_round(2), None, Experience(2, (EndedTask(bytes([1]) * 32, 4, None, 20, 20, missed=True),), ()))
+    policy.decide(a_round(3), None, ended_after(3, 4, 4_000))
+    assert policy.decide(a_round(4), None).pairs == ((0, 9),), "with 0.02 s in place of 1 s, it would seem in time"
+
+
+@pytest.mark.parametrize("part", ["tasks", "servers"])
+def test_adaptive_answers_an_empty_round(part: str) -> None:
+    assert SolePolicy("adaptive").decide(msgspec.structs.replace(a_round(1), **{part: ()}), None).pairs == ()
+
+
 @pytest.mark.parametrize("server", [4, 9, 77])
 @pytest.mark.parametrize("run_ms", [0, 2**48 - 1])
 def test_no_report_of_a_node_makes_adaptive_fail(server: int, run_ms: int) -> None:
@@ -90,6 +113,7 @@ def test_no_report_of_a_node_makes_adaptive_fail(server: int, run_ms: int) -> No
     assert policy.decide(a_round(9), None).pairs
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(6))
 def test_no_run_earns_more_than_the_bound(seed: int) -> None:
     rng = np.random.default_rng(seed)
