@@ -48,7 +48,7 @@ PRINTED = {
     "tasks.md": ["126410606437752\n", "OK SETTLED"],
     "javascript.md": ["64\n64\n64\n"],
     "on_chain.md": ["this task was paid in batch", "for each task: ", "failed: TRAP, 100000 9592", "11 tests passed"],
-    "sandbox.md": ["'tmp'] {}"],
+    "sandbox.md": ["'tmp'] {'HOME': '/tmp'}"],
 }
 
 
