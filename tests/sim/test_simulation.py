@@ -46,6 +46,13 @@ def test_long_schedules_keep_every_property():
 
 
 @pytest.mark.slow
+def test_no_answer_is_owed_to_a_sender_that_the_ledger_no_longer_knows():
+    world = World(replace(draw_schedule(4200281), app="market"))
+    world.run()
+    assert not world.load.unfinished()
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("version", sampled(range(2, NEWEST_VERSION - 1), 2))
 def test_a_ledger_of_old_rules_is_upgraded_under_faults(version):
     """The schedules themselves start at most one version back, and their reference does not know version 1."""

@@ -88,6 +88,9 @@ class MarketWorldLoad(Load):
         for operation in list(self._waiting.values()):
             if world.now - operation.sent_ms < RETRY_MS:
                 continue
+            operation.honest &= self._market.knows(
+                operation.tx.tx.sender
+            )  # its last lock may have gone since it signed
             expired = world.height > operation.tx.tx.valid_until
             if expired and operation.hash not in world.reference.first_receipt:
                 self._forget(operation)  # if the transaction is still needed, `MarketLoad` orders it again
