@@ -31,6 +31,7 @@ pytestmark = [pytest.mark.timeout(600), pytest.mark.skipif(find_anvil() is None,
 
 SCENARIO = {
     "market.batch_ms": 5_000,
+    "market.file_ms": 60_000,  # assigned tasks must outlast the start of eight processes on a busy machine
     "market.audit_bps": 10_000,
     "consensus.checkpoint_every": 16,
     "enforce": True,  # so that runs last as long as the stated speed says
