@@ -63,6 +63,7 @@ def test_under_version_11_a_lying_checker_is_chosen_again():
     world = Cores(version=11)
     for _ in range(3):
         until_it_checks(world, 2, liar=2)
+        assert bans(world) == {}
 
 
 def test_an_executor_is_avoided_after_its_second_slow_run():
