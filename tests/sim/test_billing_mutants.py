@@ -10,15 +10,16 @@ from support.checks.planted import Edit
 from support.runtimes.python_runtime import INSTALL_S
 
 pytestmark = pytest.mark.timeout(INSTALL_S)
-SHARING = "test_shared_calls.py", "test_a_shared_call_equals_the_same_call_alone"
 MUTANTS = {
     "a verified call shares an unverified task": (
         Edit("edgora.client.sharing.calls", 'label="",', 'label="", verify=False, servers=None,'),
-        *SHARING,
+        "test_shared_calls.py",
+        "test_a_shared_call_equals_the_same_call_alone",
     ),
     "calls with different files share a task": (
         Edit("edgora.client.sharing.calls", ", *(file.fingerprint for file in draft.files)", ""),
-        *SHARING,
+        "test_shared_calls.py",
+        "test_calls_with_different_files_each_read_their_own",
     ),
     "a cancelled task pays for one core": (
         Edit("edgora.market.audits.slow_runs", "task.offer.cores * FUEL_PER_MS * max(0,", "FUEL_PER_MS * max(0,"),

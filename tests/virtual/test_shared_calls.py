@@ -105,6 +105,16 @@ async def test_a_shared_call_equals_the_same_call_alone(_platform, edge, tmp_pat
         assert ours.cost <= alone.cost + 2 * alone.ticket.offer.cost(1), "a task's fuel is rounded up to thousands"
 
 
+@pytest.mark.slow
+@on_platform(audit_bps=0)
+async def test_calls_with_different_files_each_read_their_own(_platform, edge, tmp_path):
+    for name in "abcdefgh":  # no two are equal, so it does not matter which of them wait together
+        (tmp_path / name).write_text(name)
+    programs = [script("print(open('data').read(), end='')", files={"data": tmp_path / name}) for name in "abcdefgh"]
+    results = await asyncio.gather(*(edge.run(program, share=True) for program in programs))
+    assert b"".join(result.stdout for result in results) == b"abcdefgh"
+
+
 ROOTS = f"""(module
   (import "wasi_snapshot_preview1" "args_sizes_get" (func $args (param i32 i32) (result i32)))
   (memory (export "memory") 1)

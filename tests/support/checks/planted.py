@@ -2,16 +2,18 @@
 
 import multiprocessing
 import os
+import runpy
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, as_completed
-from functools import reduce
+from functools import cache, reduce
 from importlib.machinery import PathFinder, SourceFileLoader
 from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple
 
 JOBS = os.cpu_count() or 1
+_names_in = cache(runpy.run_path)
 
 
 class Edit(NamedTuple):
@@ -69,6 +71,11 @@ def processes(jobs: int = JOBS) -> ProcessPoolExecutor:
     """Each call runs in a process of its own, in which no module of ours was imported before."""
     context = multiprocessing.get_context("spawn")  # a fork server would outlive the pool
     return ProcessPoolExecutor(jobs, context, max_tasks_per_child=1)
+
+
+def call_in_file(path: str, function: str, *arguments: object) -> object:
+    """Lets another process call a function of a test module, which it cannot import by pytest's name for it."""
+    return _names_in(path)[function](*arguments)
 
 
 def results[T](running: Mapping[Future[T], str], told: Callable[[T], str]) -> dict[str, T]:

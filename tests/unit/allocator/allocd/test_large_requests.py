@@ -1,9 +1,11 @@
 """A request above 1 MB gives what a small one gives, and a wrong one is refused in a fraction of a parser's memory."""
 
 import json
+import multiprocessing
 import random
 import re
 import tracemalloc
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
@@ -20,6 +22,7 @@ from edgora.allocator.dpe import instance as dpe
 from edgora.allocator.mta import instance as mta
 from edgora.wire.encoding.large_json import LARGE_BYTES, MOST_VALUES
 from edgora.wire.errors import Refused, TooLarge
+from support.checks.planted import call_in_file
 
 PADDING = b" " * LARGE_BYTES
 DRAWN = {
@@ -171,9 +174,7 @@ WRONG = {
 }
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("name", WRONG)
-def test_a_refusal_takes_less_than_ten_times_the_body(name):
+def bodies_taken(name):
     place, (start, repeated, end), said = WRONG[name]
     work, template = place()
     with suppress(Refused):
@@ -183,9 +184,22 @@ def test_a_refusal_takes_less_than_ten_times_the_body(name):
     try:
         with pytest.raises(Refused, match=said):
             work(body)
-        assert len(body) + tracemalloc.get_traced_memory()[1] < 10 * len(body)
+        return 1 + tracemalloc.get_traced_memory()[1] / len(body)
     finally:
         tracemalloc.stop()
+
+
+@pytest.fixture(scope="module")
+def in_fresh_process():
+    """tracemalloc also counts other threads, and the table of interned strings, which has 15 MB after many tests."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+        yield lambda name: process.submit(call_in_file, __file__, "bodies_taken", name).result()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", WRONG)
+def test_a_refusal_takes_less_than_ten_times_the_body(in_fresh_process, name):
+    assert in_fresh_process(name) < 10
 
 
 def test_an_object_with_ever_new_names_is_refused_early():
