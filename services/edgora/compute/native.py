@@ -39,6 +39,7 @@ def _declare(library: ctypes.CDLL, name: str, result: Any, *parameters: Any) -> 
 
 _P: Final = c_void_p
 _call_async = _declare(_QUICK, "func_call_async", _P, _P, _P, _P, c_size_t, _P, c_size_t, _P, _P)
+_call = _declare(_BLOCKING, "func_call", _P, _P, _P, _P, c_size_t, _P, c_size_t, _P)
 _poll = _declare(_BLOCKING, "call_future_poll", c_bool, _P)
 _delete_future = _declare(_QUICK, "call_future_delete", None, _P)
 _set_slice = _declare(_QUICK, "context_fuel_async_yield_interval", _P, _P, c_uint64)
@@ -95,6 +96,25 @@ def _on_any_stack() -> Iterator[None]:
         ctypes.PYFUNCTYPE(None, _P)(("PyUnstable_ThreadState_ResetStackProtection", api))(state)
 
 
+def _values_of(arguments: tuple[int, ...]) -> tuple[Any, Any]:
+    """Return the i32 arguments of a call, and the place of its result."""
+    values = (ffi.wasmtime_val_t * (len(arguments) + 1))()  # zeroed, and the kind 0 is i32
+    for value, argument in zip(values, arguments, strict=False):
+        value.of.i32 = argument
+    return values, values[len(arguments)]
+
+
+def call(store: wasmtime.Store, function: wasmtime.Func, arguments: tuple[int, ...], *, returns: bool) -> int:
+    """Like `call_in_slices`, in one piece on this thread's stack. The package would first look up the function's type."""
+    (values, result), trap = _values_of(arguments), POINTER(ffi.wasm_trap_t)()
+    error = _call(store._context(), byref(function._func), values, len(arguments), byref(result), returns, byref(trap))
+    if ctypes.cast(trap, _P).value:
+        raise wasmtime.Trap._from_ptr(trap)
+    if error:
+        raise wasmtime.WasmtimeError._from_ptr(ctypes.cast(error, POINTER(ffi.wasmtime_error_t)))
+    return int(result.of.i64)
+
+
 @_on_any_stack()
 def call_in_slices(
     store: wasmtime.Store,
@@ -109,10 +129,7 @@ def call_in_slices(
 
     Return the bits of the result, or 0 if it `returns` none. Raises wasmtime.Trap or wasmtime.WasmtimeError.
     """
-    values = (ffi.wasmtime_val_t * (len(arguments) + 1))()  # zeroed, and the kind 0 is i32
-    for value, argument in zip(values, arguments, strict=False):
-        value.of.i32 = argument
-    result = values[len(arguments)]
+    values, result = _values_of(arguments)
     trap, error = POINTER(ffi.wasm_trap_t)(), POINTER(ffi.wasmtime_error_t)()
     context = store._context()
     _set_slice(context, slice_fuel)

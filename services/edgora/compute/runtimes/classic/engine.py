@@ -4,7 +4,7 @@
 versions may count fuel differently. Machine code targets a fixed CPU baseline instead of the host's CPU. Otherwise a module could
 overflow its stack on one server and not on another.
 
-Each run has its own engine, so that interrupting one run does not affect the others.
+No two runs share an engine at a time, so that interrupting one run does not affect the others.
 """
 
 import json

@@ -39,7 +39,8 @@ from edgora.compute.limits import MAX_TABLE_ELEMENTS, MAX_TABLES, PAGE, Limits, 
 from edgora.compute.run_clock import run_time
 from edgora.compute.runtimes.classic import wasi
 from edgora.compute.runtimes.classic.cache import Artifact
-from edgora.compute.runtimes.classic.engine import assemble, compile_module, first_line, new_engine
+from edgora.compute.runtimes.classic.engine import assemble, compile_module, first_line
+from edgora.compute.runtimes.classic.loaded import LoadedEngine, engine_for
 from edgora.compute.runtimes.classic.watchdog import interrupt_after
 from edgora.compute.stop import Stop, Stopped
 from edgora.wire.encoding.hashing import keccak
@@ -74,12 +75,12 @@ def execute(
     stop: Stop,
     progress: Progress | None = None,
     *,
-    in_slices: bool = False,
+    is_bundled: bool = False,
     portable: bool = False,
 ) -> RunResult:
     """Run a module until it ends or its time is over. The caller fills in `wall_ms`. Raises only Stopped.
 
-    `in_slices` makes a bare module report its fuel to `progress` while it runs. A `portable` one counts its stack.
+    A bundled kernel reports its fuel to `progress` while it runs. A `portable` module counts its stack.
     """
     if artifact.memory_pages > limits.memory_pages:
         reason = f"it starts with {artifact.memory_pages} pages, the offer allows {limits.memory_pages}"
@@ -92,20 +93,21 @@ def execute(
     def report() -> None:
         progress.advance(run.fuel_used(), cpu_ms())
 
-    engine = new_engine(portable=portable)
-    try:
-        run = _ClassicRun(
-            engine, artifact, limits, report if in_slices and limits.fuel > _SLICE_FUEL else None, portable=portable
-        )
-    except wasmtime.WasmtimeError as error:
-        return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
-    timeout = interrupt_after(engine, limits.wall_ms / 1000, None if limits.cpu_ms is None else limits.cpu_ms / 1000)
-    stop.watch(engine)
-    try:
-        result = run.run_wasi(digest, task) if artifact.wasi else run.run_bare(task)
-    finally:
-        stop.watch(None)
-        timeout.cancel()
+    # Slices show the fuel of a run, but move it to another stack. Only the bundled kernels surely never fill it.
+    after_slice = report if is_bundled and limits.fuel > _SLICE_FUEL else None
+    with engine_for(digest, is_kept=is_bundled, portable=portable) as loaded:
+        try:
+            run = _ClassicRun(loaded, artifact, limits, after_slice, portable=portable)
+        except wasmtime.WasmtimeError as error:
+            return RunResult(ResultCode.UNAVAILABLE, reason=f"the engine cannot load it: {type(error).__name__}")
+        cpu_s = None if limits.cpu_ms is None else limits.cpu_ms / 1000
+        timeout = interrupt_after(loaded.engine, limits.wall_ms / 1000, cpu_s)
+        stop.watch(loaded.engine)
+        try:
+            result = run.run_wasi(digest, task) if artifact.wasi else run.run_bare(task)
+        finally:
+            stop.watch(None)
+            timeout.cancel()
     trace = run.trace()
     if result.code is ResultCode.WALL:  # every interruption looks the same to the engine
         report()
@@ -132,7 +134,7 @@ class _ClassicRun:
 
     def __init__(
         self,
-        engine: wasmtime.Engine,
+        loaded: LoadedEngine,
         artifact: Artifact,
         limits: Limits,
         after_slice: Callable[[], None] | None,
@@ -141,11 +143,11 @@ class _ClassicRun:
     ) -> None:
         self._after_slice, self._is_portable = after_slice, portable
         self._stack_used: wasmtime.Global | None = None
-        self._engine = engine
+        self._loaded = loaded
         self._artifact = artifact
         self._limits = limits
-        self._module = wasmtime.Module.deserialize(engine, artifact.code)
-        self._store = wasmtime.Store(engine)
+        self._module = loaded.module(artifact.code)
+        self._store = wasmtime.Store(loaded.engine)
         self._store.set_fuel(limits.fuel)
         self._store.set_epoch_deadline(1)  # one `increment_epoch` interrupts the run
         self._store.set_limits(
@@ -166,7 +168,7 @@ class _ClassicRun:
 
     def _instantiate_adapter(self, text: str) -> wasmtime.Instance:
         """Instantiate an adapter: a helper module of ours, given as WAT, that provides imports of the task's module."""
-        return wasmtime.Instance(self._store, wasmtime.Module.deserialize(self._engine, _compile_adapter(text)), [])
+        return wasmtime.Instance(self._store, self._loaded.module(_compile_adapter(text)), [])
 
     # ---- the two module forms: bare and WASI
 
@@ -218,7 +220,7 @@ class _ClassicRun:
         return self._result(ResultCode.OK, "", bytes(host.output))
 
     def _link_module(self, host: wasi.WasiHost, adapter: wasmtime.Instance) -> wasmtime.Instance:
-        linker = wasmtime.Linker(self._engine)
+        linker = wasmtime.Linker(self._loaded.engine)
         linker.define_instance(self._store, wasi.WASI_NAMESPACE, adapter)
         if self._abort_exports is not None:
             linker.define(self._store, *ABORT_IMPORT, self._abort_exports["abort"])
@@ -265,14 +267,13 @@ class _ClassicRun:
         if self._stack_used is not None:
             self._stack_used.set_value(self._store, 0)
         try:
-            if self._after_slice is not None:
-                return native.call_in_slices(
-                    self._store, function, arguments, returns=True, slice_fuel=_SLICE_FUEL, between=self._after_slice
-                )
-            value = function(self._store, *arguments)
+            if self._after_slice is None:
+                return native.call(self._store, function, arguments, returns=not self._artifact.wasi)
+            return native.call_in_slices(
+                self._store, function, arguments, returns=True, slice_fuel=_SLICE_FUEL, between=self._after_slice
+            )
         except wasmtime.Trap as trap:
             raise _RunEnded(self._trap_result(trap)) from None
-        return value if isinstance(value, int) else 0
 
     def _trap_result(self, trap: wasmtime.Trap) -> RunResult:
         code = trap.trap_code

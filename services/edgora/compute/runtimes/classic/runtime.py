@@ -83,7 +83,6 @@ class ClassicRuntime:
             return RunResult(ResultCode.BAD_INPUT, reason="the plaintext is not canonical MessagePack [args, data]")
         artifact = self.prepare(digest, wasm, stop)
         progress.stage = "running"
-        # Slices show the fuel of a run, but move it to another stack. Only the bundled kernels surely never fill it.
         run = partial(
             execute,
             artifact,
@@ -92,7 +91,7 @@ class ClassicRuntime:
             limits,
             stop,
             progress,
-            in_slices=digest in self._bundled,
+            is_bundled=digest in self._bundled,
             portable=self._is_portable,
         )
         if limits.fuel <= _LONG_FUEL:

@@ -17,19 +17,35 @@ from edgora.compute.run_clock import watched_run_time
 
 
 class EngineTimeout:
-    """A pending timeout for one engine. `cancel` clears its engine, so that nothing is interrupted."""
+    """A pending timeout for one engine. Once `cancel` has returned, it interrupts nothing."""
 
     def __init__(self, engine: wasmtime.Engine, seconds: float, cpu_s: float | None) -> None:
         """`cpu_s` limits the processor time of the calling thread."""
-        self.engine: wasmtime.Engine | None = engine
+        self._engine: wasmtime.Engine | None = engine
+        self._lock = threading.Lock()
         self._end_s = time.monotonic() + seconds
         self._cpu_clock = watched_run_time()
         self._cpu_end_s = math.inf if cpu_s is None else self._cpu_clock() + cpu_s
 
     def cancel(self) -> None:
-        self.engine = None
+        with self._lock:
+            self._engine = None
 
-    def remaining_s(self) -> float:
+    @property
+    def is_cancelled(self) -> bool:
+        return self._engine is None
+
+    def expire(self) -> float:
+        """Interrupt the engine if a limit is met. Otherwise return when to look again, or 0 if it is cancelled."""
+        with self._lock:
+            if self._engine is None:
+                return 0
+            if (remaining_s := self._remaining_s()) > 0:  # the thread did not have a processor all the time
+                return max(remaining_s, 0.005)
+            self._engine.increment_epoch()
+            return 0
+
+    def _remaining_s(self) -> float:
         """Return the least time until a limit is met."""
         try:
             return min(self._end_s - time.monotonic(), self._cpu_end_s - self._cpu_clock())
@@ -60,13 +76,8 @@ class _Watchdog:
             with self._changed:
                 self._wait_for_deadline()
                 _, _, expired = heapq.heappop(self._deadlines)
-                engine = expired.engine
-            if engine is None:
-                continue
-            if (remaining_s := expired.remaining_s()) > 0:  # the thread did not have a processor all the time
-                self.add(expired, max(remaining_s, 0.005))
-            else:
-                engine.increment_epoch()  # interrupts the run
+            if remaining_s := expired.expire():
+                self.add(expired, remaining_s)
 
     def _wait_for_deadline(self) -> None:
         """Block until the earliest deadline has passed. The caller holds `_changed`."""
@@ -74,6 +85,9 @@ class _Watchdog:
             if not self._deadlines:
                 self._changed.wait()
                 continue
+            # The last one stays, so that the next run's later deadline need not wake this thread.
+            while len(self._deadlines) > 1 and self._deadlines[0][2].is_cancelled:
+                heapq.heappop(self._deadlines)
             deadline, _, _ = self._deadlines[0]
             if deadline <= time.monotonic():
                 return
@@ -92,5 +106,5 @@ if hasattr(os, "register_at_fork"):
 def interrupt_after(engine: wasmtime.Engine, seconds: float, cpu_s: float | None = None) -> EngineTimeout:
     """Interrupt `engine` after `seconds`, or once this thread has computed for `cpu_s`, unless that is cancelled."""
     timeout = EngineTimeout(engine, seconds, cpu_s)
-    _process_watchdog().add(timeout, timeout.remaining_s())
+    _process_watchdog().add(timeout, seconds if cpu_s is None else min(seconds, cpu_s))
     return timeout
