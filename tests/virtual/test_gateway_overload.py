@@ -47,7 +47,7 @@ class Callers:
     """They call the application itself, because a socket's delays would be real ones."""
 
     def __init__(self, app):
-        self.app, self.work = app, Work()
+        self.app, self.work, self.refused_in_queue = app, Work(), 0
 
     async def ask(self, path="/v1/run/matmul", *, body=LARGE, patience_s=3, method="POST", upload_s=0, **headers):
         """Return the status, or None if the caller has left."""
@@ -70,7 +70,8 @@ class Callers:
         scope["headers"] = [(name.replace("_", "-").encode(), value.encode()) for name, value in fields.items()]
         await self.app(scope | {"client": ("127.0.0.1", 1), "http_version": "1.1"}, receive, send)
         if sent and sent[0]["status"] == 429:
-            assert (clock(), len(unread)) == (began, 1), "at once, and before its body is read"
+            self.refused_in_queue += not unread
+            assert not unread or clock() == began, "at once, unless its body has been read"
             assert int(dict(sent[0]["headers"])[b"retry-after"]) >= 1
         return sent[0]["status"] if clock() < began + patience_s - 1e-6 else None
 
@@ -113,6 +114,15 @@ def test_callers_who_give_up_bring_no_second_flood(platform, callers, seconds, c
 
 
 @pytest.mark.slow
+def test_once_a_caller_gives_up_those_in_the_long_queue_are_refused_and_no_place_works_for_them(platform, callers):
+    capacity = callers.work.capacity
+    statuses = platform.run(callers.offer(3 * capacity, 12))
+    assert callers.refused_in_queue > capacity
+    assert statuses.count(None) < 2 * capacity
+    assert statuses.count(200) >= 0.85 * 12 * capacity
+
+
+@pytest.mark.slow
 def test_an_outage_ends_an_overload(platform, callers):
     async def scene():
         assert 429 in await callers.offer(60, 4, patience_s=60)
@@ -127,6 +137,15 @@ def test_an_outage_ends_an_overload(platform, callers):
 def test_bursts_that_end_soon_are_not_refused(platform, callers):
     for _ in range(2):
         assert set(platform.run(callers.offer(50, 1.8, patience_s=60))) == {200}
+
+
+@pytest.mark.slow
+def test_a_caller_who_leaves_a_burst_costs_nobody_else_an_answer(platform, callers):
+    async def scene():
+        return await asyncio.gather(callers.offer(50, 1.8, patience_s=60), callers.ask(patience_s=0.2))
+
+    patient, impatient = platform.run(scene())
+    assert (set(patient), impatient) == ({200}, None)
 
 
 @pytest.mark.slow

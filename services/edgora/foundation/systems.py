@@ -251,3 +251,15 @@ def trim_heap() -> None:
 
     if not IS_WINDOWS and (trim := getattr(ctypes.CDLL(None), "malloc_trim", None)) is not None:
         trim(0)
+
+
+def reuse_large_buffers() -> None:
+    """Make glibc keep freed memory for the next large input, whose pages the system would otherwise clear again.
+
+    These are the limits to which glibc goes by itself once a program has freed a buffer of 32 MiB (mallopt(3)).
+    """
+    import ctypes
+
+    if not IS_WINDOWS and (tune := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        tune(-3, 2**25)  # M_MMAP_THRESHOLD
+        tune(-1, 2**26)  # M_TRIM_THRESHOLD

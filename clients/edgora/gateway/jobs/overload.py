@@ -9,12 +9,13 @@ Rule 1: as in CoDel (RFC 8289), only a queue that stands is an overload. The wai
 Rule 2: while jobs do not move, as in an outage or while servers build a runtime, nobody is refused.
 Rule 3: an overload lasts until nobody has been refused for a while. Each new beginning would let another flood in.
 Rule 4: callers count as patient until one gives up. The rest of that overload has a short queue, and none at all
-        while callers keep giving up.
+        while callers keep giving up. Those who have joined the long queue before are refused at their turn.
 """
 
 import math
 from collections import deque
 from statistics import fmean
+from typing import NoReturn
 
 from edgora.wire.errors import TooMany
 
@@ -58,9 +59,8 @@ class Overload:
             return
         running = max(running, 1)
         run_s = fmean(list(self._runs_s)[-running:])
-        wait_s, short_s = waiting * run_s / running, max(_ANSWER_S - run_s, _WAIT_PER_RUN * run_s)
-        lately = now - max(_LASTS_S, _LASTS_RUNS * run_s)
-        goes_on, are_giving_up = min(self._refused_at, self._answered_at) > lately, self._given_up_at > lately
+        wait_s, short_s = waiting * run_s / running, _short_wait_s(run_s)
+        goes_on, are_giving_up = self._signs(now, run_s)
         self._are_patient = not are_giving_up and (self._are_patient or not goes_on)
         most_s = max(_PATIENT_WAIT_S, _PATIENT_WAIT_PER_RUN * run_s) if self._are_patient else short_s
         if goes_on:
@@ -68,12 +68,25 @@ class Overload:
         else:
             is_refused = wait_s > short_s and self._has_stood(now, run_s) and wait_s > most_s
         if is_refused:
-            self._refused_at = now
-            raise TooMany(
-                f"the platform is busy: {running} requests run for about {run_s:.1f} s each, and {waiting} wait",
-                retry_after_s=max(1, math.ceil(wait_s)),
-                fix="send it again after that time, or queue it with Prefer: respond-async; nothing was paid",
-            )
+            self._refuse(now, f"{running} requests run for about {run_s:.1f} s each, and {waiting} wait", wait_s)
+
+    def check_turn(self, now: float, waited_s: float) -> None:
+        """Raise TooMany if a caller whose turn has come would probably give up before its answer."""
+        if self._runs_s and waited_s > _short_wait_s(run_s := fmean(self._runs_s)) and all(self._signs(now, run_s)):
+            self._refuse(now, f"this request has waited for {waited_s:.1f} s, and other callers give up", run_s)
+
+    def _signs(self, now: float, run_s: float) -> tuple[bool, bool]:
+        """Return whether an overload goes on, and whether callers are giving up."""
+        lately = now - max(_LASTS_S, _LASTS_RUNS * run_s)
+        return min(self._refused_at, self._answered_at) > lately, self._given_up_at > lately
+
+    def _refuse(self, now: float, cause: str, wait_s: float) -> NoReturn:
+        self._refused_at = now
+        raise TooMany(
+            f"the platform is busy: {cause}",
+            retry_after_s=max(1, math.ceil(wait_s)),
+            fix="send it again after that time, or queue it with Prefer: respond-async; nothing was paid",
+        )
 
     def _has_stood(self, now: float, run_s: float) -> bool:
         """Note that a wait is not short, and return whether waits have been so for longer than a burst lasts."""
@@ -82,3 +95,7 @@ class Overload:
             self._first_excess_at = now
         self._last_excess_at = now
         return now - self._first_excess_at >= _BURST_S
+
+
+def _short_wait_s(run_s: float) -> float:
+    return max(_ANSWER_S - run_s, _WAIT_PER_RUN * run_s)

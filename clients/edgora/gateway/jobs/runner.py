@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from edgora.client import AsyncClient, BudgetSpent, Tell, Untrusted
 from edgora.client.tools import SILENCE_MESSAGE, DiskFull, format_money, look_for_lies
-from edgora.foundation.systems import trim_heap
+from edgora.foundation.systems import reuse_large_buffers, trim_heap
 from edgora.gateway.jobs.channel_use import JobChannels
 from edgora.gateway.jobs.fees import JobFees
 from edgora.gateway.jobs.folder import GatewayFolder
@@ -87,6 +87,7 @@ class Jobs:
         inside: bool,
         channels_of: Callable[[AsyncClient], JobChannels],
     ) -> None:
+        reuse_large_buffers()
         self.spool, self.table, self.budget = folder.spool, folder.jobs, folder.budget
         self.client = AsyncClient(
             nodes,
@@ -314,7 +315,10 @@ class Jobs:
     @asynccontextmanager
     async def _turn(self, job: GatewayJob, plan: JobPlan) -> AsyncIterator[None]:
         clock, was_idle = asyncio.get_running_loop().time, self._turns.is_idle
+        queued = clock()
         async with self._turns.taken(plan.memory, lambda: job.callers > 0, plan.places):
+            if not job.record.is_detached and not job.may_have_paid:
+                self._overload.check_turn(clock(), clock() - queued)
             self._used_memory += plan.memory
             self._overload.note_start(began := clock(), was_idle=was_idle)
             yield

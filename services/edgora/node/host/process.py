@@ -11,7 +11,7 @@ from edgora.crypto.key_text import parse_secret
 from edgora.crypto.keys import BadKey, SealingKey
 from edgora.crypto.sign import SigningKey
 from edgora.foundation.container_advice import adapted
-from edgora.foundation.systems import allow_many_files
+from edgora.foundation.systems import allow_many_files, reuse_large_buffers
 from edgora.node.host.gc_tuning import short_gc_pauses
 from edgora.node.host.heap import keep_heap_trimmed
 from edgora.ports.chain import OtherDeployment
@@ -76,6 +76,7 @@ def run_main(work: Callable[[], Coroutine[object, object, None]]) -> int:
     forbid_core_dumps()
     allow_many_files()
     try:
+        reuse_large_buffers()
         with short_gc_pauses(), asyncio.Runner(loop_factory=_new_loop) as runner:
             keep_heap_trimmed(runner.get_loop())
             runner.run(work())
