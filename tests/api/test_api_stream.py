@@ -106,6 +106,22 @@ async def test_all_events_resume_where_a_reader_left_off(platform: Platform) -> 
     await platform.until(lambda: platform.state(task) == "SETTLED")
 
 
+async def test_many_streams_share_each_reading_and_all_get_every_event(platform: Platform, monkeypatch) -> None:
+    ue, node, reads = await platform.funded_ue(), platform.nodes[0], []
+    read = node._streams._read_events
+    monkeypatch.setattr(node._streams, "_read_events", lambda after, most: reads.append(after) or read(after, most))
+    path = f"/v1/events?after={node._streams.newest()}"
+    async with AsyncExitStack() as stack:
+        streams = [await stack.enter_async_context(opened(platform, path, client=f"{n}")) for n in range(20)]
+        task = await ue.submit()
+        await platform.until(lambda: platform.state(task) == "SETTLED")
+        first, *others = [await stream.take(10) for stream in streams]
+        assert others == [first] * 19
+        assert len(reads) == len(set(reads)) > 1
+    async with opened(platform, path, node=1) as late:
+        assert await late.take(10) == first
+
+
 async def test_a_tasks_stream_tells_its_life_and_ends(platform: Platform) -> None:
     ue = await platform.funded_ue()
     task = await ue.submit(source=2)

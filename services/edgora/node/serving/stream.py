@@ -1,11 +1,12 @@
 """Streams of server-sent events, for the whole ledger or for one task. A client can resume after its last event id.
 
-Each event is encoded once for all clients. An idle stream sends a keep-alive comment periodically, because proxies
-close idle connections.
+Each block's events are read and encoded once for all clients, and go to each in one write. An idle stream sends
+a keep-alive comment periodically, because proxies close idle connections.
 """
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import suppress
 
 import msgspec
 from cachetools import FIFOCache
@@ -22,6 +23,8 @@ EVENTS_PER_READ = 512
 KEEP_ALIVE_S = 15.0
 CACHED_FRAMES = 4_096
 """The number of encoded events in the cache."""
+_CACHED_PAGES = 8
+"""Streams that have seen the same event share what follows it, and those that keep up have all seen the same."""
 _KEEP_ALIVE = b": nothing new\n\n"
 """A line that starts with a colon is a comment, which clients ignore."""
 _encoder = msgspec.json.Encoder()
@@ -36,7 +39,9 @@ class EventStreams:
         self.stream_limit = FairShare(most, "event streams")
         """The route in `api.events` holds one place of this limit while its stream is open."""
         self._encoded = FIFOCache[int, bytes](CACHED_FRAMES)
-        self._closed = asyncio.Event()
+        self._pages = FIFOCache[int, tuple[int, bytes]](_CACHED_PAGES)
+        """By an event's id: the id of the last event that was read after it, and the frames up to that one."""
+        self._is_closed = False
 
     @property
     def open(self) -> int:
@@ -45,7 +50,8 @@ class EventStreams:
 
     def close(self) -> None:
         """End every stream. Clients resume at any node."""
-        self._closed.set()
+        self._is_closed = True
+        self._follower.wake_waiters()
 
     def newest(self) -> int:
         """Return the id of the newest event."""
@@ -53,15 +59,12 @@ class EventStreams:
 
     async def all(self, after: int) -> AsyncIterator[bytes]:
         """Yield every event with an id above `after`, including future events."""
-        while not self._closed.is_set():
-            events = self._read_events(after, EVENTS_PER_READ)
-            for item in events:
-                after = item.id
-                yield self._frame(item)
-            if not events:
-                woken = await self._wait_for_block()
-                if not woken:
-                    yield _KEEP_ALIVE
+        while not self._is_closed:
+            if page := self._page(after):
+                after, frames = page
+                yield frames
+            elif not await self._wait_for_block():
+                yield _KEEP_ALIVE
 
     async def stored(self, after: int) -> AsyncIterator[bytes]:
         """Yield the events so far with an id above `after`, each as its ledger time and its canonical encoding."""
@@ -71,13 +74,12 @@ class EventStreams:
 
     async def of_task(self, offer_id: bytes, after: int) -> AsyncIterator[bytes]:
         """Yield a task's events with an id above `after`, until it is finished. `offer_id` is the task's id."""
-        while not self._closed.is_set():
+        while not self._is_closed:
             task = self._follower.archive.tasks.get(offer_id)
             ids = [] if task is None else sorted({event_id for event_id in task.events if event_id > after})
             for event_id in ids:
                 after = event_id
-                for item in self._read_events(after=event_id - 1, limit=1):
-                    yield self._frame(item)
+                yield self._encoded.get(event_id) or b"".join(map(self._frame, self._read_events(event_id - 1, 1)))
             if task is None or (task.state in FINISHED and not ids):
                 return
             if not ids:
@@ -87,13 +89,16 @@ class EventStreams:
 
     async def _wait_for_block(self) -> bool:
         """Wait for a new block or for `close`. Return False if KEEP_ALIVE_S passes first."""
-        futures = [asyncio.ensure_future(self._follower.wait_for_block()), asyncio.ensure_future(self._closed.wait())]
-        try:
-            done, _ = await asyncio.wait(futures, timeout=KEEP_ALIVE_S, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for future in futures:
-                future.cancel()
-        return bool(done)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(KEEP_ALIVE_S):
+                await self._follower.wait_for_block()
+                return True
+        return False
+
+    def _page(self, after: int) -> tuple[int, bytes] | None:
+        if after not in self._pages and after < self.newest() and (events := self._read_events(after, EVENTS_PER_READ)):
+            self._pages[after] = events[-1].id, b"".join(map(self._frame, events))
+        return self._pages.get(after)
 
     def _read_events(self, after: int, limit: int) -> list[StoredEvent]:
         """Return up to `limit` events with an id above `after`, from blocks that the follower has applied."""

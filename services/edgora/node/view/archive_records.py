@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field
 from typing import Literal
 
+import msgspec
+
 from edgora.ports.chain import Mined
 from edgora.wire.chain.settlement import TaskLeaf
 from edgora.wire.market.events import (
@@ -222,8 +224,7 @@ class EvidenceRecord:
     payload: bytes = b""
 
 
-@dataclass(frozen=True, slots=True)
-class ArchivedEvent:
+class ArchivedEvent(msgspec.Struct, frozen=True):
     """A decoded ledger event, with the height and time of its block."""
 
     id: int

@@ -17,11 +17,11 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from itertools import chain, groupby
 from typing import NamedTuple, cast
 
 from cachetools import FIFOCache
+from msgspec.structs import replace
 
 from edgora.ledger.config import params_of
 from edgora.ledger.effects import SnapshotImage
@@ -238,9 +238,13 @@ class Follower:
             self._apply(stored)
             applied += 1
         if self.height > start_height:  # not `applied`: a snapshot alone can raise the height
-            self._height_changed.set()
-            self._height_changed = asyncio.Event()
+            self.wake_waiters()
         return applied
+
+    def wake_waiters(self) -> None:
+        """End every `wait_for_block`."""
+        self._height_changed.set()
+        self._height_changed = asyncio.Event()
 
     def _apply(self, stored: StoredBlock) -> None:
         header = stored.block.header
@@ -383,7 +387,7 @@ class Follower:
             raise Unknown(f"height {height} was not reached in {timeout_ms} ms", fix="try again") from None
 
     async def wait_for_block(self) -> None:
-        """Wait until at least one more block is applied."""
+        """Wait until at least one more block is applied, or the node stops."""
         await self._height_changed.wait()
 
     # ---- what a quorum has signed
