@@ -272,6 +272,7 @@ async def test_bulk_goes_when_its_time_is_over() -> None:
         await platform.until(lambda: platform.clock.now_ms() > ended + 25_000)
         for node in platform.nodes:
             await next(duty for duty in node.duties if duty.name == "cleanup").sweep()
+        rooms = [platform.blobs(i) for i in range(4)]
         assert not any(room.has(StorageArea.RESULTS, name) or room.has(StorageArea.INPUTS, name) for room in rooms)
         assert rooms[0].has(StorageArea.INPUTS, kept.id), "an offer that may still be posted keeps its input"
         answer = await platform.clients[1].get(f"/v1/tasks/{task}/result")

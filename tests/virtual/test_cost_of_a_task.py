@@ -13,7 +13,8 @@ import pytest
 import wallycore
 from PIL import Image
 
-from edgora.adapters.disk.blob_files import BlobFiles
+from edgora.adapters.disk import blob_files
+from edgora.client.network import request_sockets
 from edgora.client.tools import KernelInput, KernelWork
 from edgora.crypto.keys import SealingKey
 from edgora.crypto.sign import SigningKey
@@ -37,7 +38,7 @@ AROUND_THE_LEDGER = {
         "messages": 5.5,
         "signatures": 13.5,
         "flushes": 3.3,
-        "bytes": 40_000,
+        "bytes": 7_000,
         "RSA": 0.2,
     },
     "at once": {
@@ -46,20 +47,13 @@ AROUND_THE_LEDGER = {
         "messages": 0.7,
         "signatures": 1.8,
         "flushes": 0.4,
-        "bytes": 9_000,
+        "bytes": 3_200,
         "RSA": 0.1,
     },
 }
 IN_THE_LEDGER = {
-    1: {"blocks": 2, "messages": 56, "signatures": 16, "checked signatures": 14, "flushes": 16, "bytes": 12_600},
-    32: {
-        "blocks": 0.07,
-        "messages": 2.5,
-        "signatures": 0.55,
-        "checked signatures": 2.4,
-        "flushes": 0.55,
-        "bytes": 5_200,
-    },
+    1: {"blocks": 2, "messages": 52, "signatures": 16, "checked signatures": 14, "flushes": 16, "bytes": 11_100},
+    32: {"blocks": 0.07, "messages": 2, "signatures": 0.55, "checked signatures": 2.4, "flushes": 0.55, "bytes": 3_600},
 }
 
 
@@ -96,12 +90,14 @@ def check(sums, calls, most):
 @pytest.mark.parametrize("load", AROUND_THE_LEDGER)
 def test_around_the_ledger(count, load):
     count(network._Transport, "handle_async_request", lambda _, sent: {"requests": 1, "bytes": len(sent.content)})
+    count(request_sockets, "reply_of", lambda _, sent: {"requests": 1, "bytes": sent.size})
     count(FakeConsensus, "call", message_of_a_task)
     count(FakeConsensus, "submit", lambda *_: {"transactions": 1})
     count(SigningKey, "sign", lambda *_: {"signatures": 1})
     count(InstantLedger, "make", lambda ledger, *_: {"signatures": -ledger.quorum})
     count(SealingKey, "unwrap", lambda *_: {"RSA": 1})
-    count(BlobFiles, "put", lambda *_, durable=True: {"flushes": durable})
+    count(blob_files._Connection, "transaction", lambda _, durable: {"flushes": durable})
+    count(blob_files, "write_file", lambda *_: {"flushes": 1})
 
     async def use():
         async with platform.async_client(verify=False) as edge:
@@ -120,6 +116,7 @@ def test_around_the_ledger(count, load):
 @pytest.mark.slow
 def test_a_rest_request_costs_what_a_call_does_and_keeps_its_events(count):
     count(network._Transport, "handle_async_request", lambda *_: {"requests": 1})
+    count(request_sockets, "reply_of", lambda *_: {"requests": 1})
     count(SealingKey, "unwrap", lambda *_: {"RSA": 1})
     with Virtual() as platform, platform.gateway(is_play=True) as http:
         for number in range(-8, 20):
@@ -127,7 +124,7 @@ def test_a_rest_request_costs_what_a_call_does_and_keeps_its_events(count):
                 count.sums.clear()
             answer = http.post("/v1/run/matmul", json={"a": [[number]], "b": [[2]]})
             assert answer.json()["c"] == [[2 * number]]
-        check(count.sums, 20, {"requests": 4.5, "RSA": 0.5})
+        check(count.sums, 20, {"requests": 4, "RSA": 0.5})
         events = http.get(f"/v1/jobs/{answer.headers['Edgora-Job']}/events").text
     assert re.search(r"queued.*running.*ordered.*assigned.*verified.*succeeded", events, re.DOTALL)
 

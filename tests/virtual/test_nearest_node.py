@@ -127,6 +127,19 @@ async def test_a_user_who_moves_is_followed_and_returns_to_the_first_node_in_a_t
 
 @pytest.mark.slow
 @in_virtual_time
+async def test_a_user_far_from_all_nodes_probes_seldom_and_is_still_followed():
+    async with user_at(0) as (_, place, edge):
+        place.to_ms = lambda _: 40
+        await keep_calling(lambda: multiply(edge), 10)
+        place.requests.clear()
+        await keep_calling(lambda: multiply(edge), 70)
+        assert 0 < sum(sent.path == "/v1/link" for sent in place.requests) <= 30
+        place.to_ms = lambda node: 40 if node == 2 else 100
+        assert await keep_calling(lambda: multiply(edge), 40, lambda: place.sources()[-1] == 2) < 20
+
+
+@pytest.mark.slow
+@in_virtual_time
 async def test_neither_jitter_nor_a_slow_spell_of_the_own_link_makes_the_client_hop():
     async with user_at(0) as (_, place, edge):
         await multiply(edge)

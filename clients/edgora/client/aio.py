@@ -30,6 +30,7 @@ from edgora.client.methods import at_once, described_as
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.link import Transfer
+from edgora.client.network.request_sockets import AsyncSockets
 from edgora.client.network.steps import (
     AcquireMutex,
     Flow,
@@ -145,7 +146,7 @@ def _client_method[**P, T](
     return copy_signature(perform, steps)
 
 
-class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], AsyncMaps]):
+class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], AsyncMaps, AsyncSockets]):
     __doc__ = Shell.__doc__
     _new_http = staticmethod(async_http_client)
     _mutex_class = asyncio.Lock
@@ -234,6 +235,9 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
             self._survey,
         )
 
+    def _new_sockets(self) -> AsyncSockets:
+        return AsyncSockets(self._http, self._logins.arguments, loop_ms)
+
     def _new_maps(self) -> AsyncMaps:
         maps = AsyncMaps(self._run, self.session, lambda: self._http.is_closed)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
@@ -256,6 +260,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
             if self._owns_http:
                 # Connections of an event loop that has ended can only be left to the garbage collector.
                 with suppress(RuntimeError) if self._is_in_another_loop() else nullcontext():
+                    await self._sockets.close()
                     await self._http.aclose()
 
     async def __aenter__(self) -> Self:
@@ -371,6 +376,8 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     async def _send(self, transfer: Transfer) -> Reply | Unreachable:
         step = transfer.request
         try:
+            if self._may_use_sockets and (reply := await self._sockets.ask(transfer)) is not None:
+                return reply
             async with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
                 body = ReplyBody(response, transfer, loop_ms)
                 async for part in response.aiter_bytes():

@@ -66,6 +66,7 @@ class Shell[
     Mutex: (threading.Lock, asyncio.Lock),
     LockResult,
     OpenMaps,
+    Sockets,
 ]:
     """A client of an Edgora platform. It submits tasks, pays for them, and verifies their results.
 
@@ -161,6 +162,7 @@ class Shell[
         # `ReplyBody` limits each reply, so that the limit holds with a user's own HTTP client too.
         self._http: HttpClient = http or self._new_http(limits=self._pool_limits, max_reply_bytes=None)
         self._owns_http = http is None
+        self._sockets = self._new_sockets()
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
 
     def limited(self, **limits: Any) -> Self:
@@ -209,6 +211,14 @@ class Shell[
 
     def _new_maps(self) -> OpenMaps:
         raise NotImplementedError  # each of the two clients has its own kind
+
+    def _new_sockets(self) -> Sockets:
+        raise NotImplementedError
+
+    @property
+    def _may_use_sockets(self) -> bool:
+        """A user's own HTTP client is to see every request."""
+        return self._owns_http and self.session.has_lean_transfers
 
     @property
     def wallet(self) -> Wallet:

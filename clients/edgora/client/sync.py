@@ -50,6 +50,7 @@ from edgora.client.methods import at_once, described_as, to_its_end
 from edgora.client.network.exchange import FAILURES, ReplyBody, unreachable
 from edgora.client.network.hedging import RaceSchedule
 from edgora.client.network.link import Transfer
+from edgora.client.network.request_sockets import BlockingSockets
 from edgora.client.network.steps import (
     AcquireMutex,
     Flow,
@@ -160,7 +161,7 @@ def _client_method[**P, T](steps: Callable[Concatenate[Session, P], Flow[T]]) ->
 
 
 # `Shell` holds what this client shares with the asyncio one. None is the result type of the `open_lock` callback.
-class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
+class Client(Shell[httpx2.Client, threading.Lock, None, Maps, BlockingSockets]):
     __doc__ = Shell.__doc__
     _new_http = staticmethod(http_client)
     _mutex_class = threading.Lock
@@ -281,6 +282,9 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         unix_ms = partial(self._perform_common, UnixTime())
         return ClientAccess(self.session, partial(in_own_thread, self._run), connect, unix_ms, self._survey)
 
+    def _new_sockets(self) -> BlockingSockets:
+        return BlockingSockets(self._http, self._logins.arguments, now_ms)
+
     def _new_maps(self) -> Maps:
         maps = Maps(self._run, self.session, lambda: self._http.is_closed)
         self._shared_calls = SharedCalls(self.session, maps.run_beside)
@@ -299,6 +303,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
             self.session.unchecked.delivered_ms.clear()
             self._close_journal()
             if self._owns_http:
+                self._sockets.close()
                 self._http.close()
 
     def __enter__(self) -> Self:
@@ -421,6 +426,10 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps]):
         return schedule.answers()
 
     def _send(self, transfer: Transfer) -> Reply | Unreachable:
+        if self._may_use_sockets and (reply := self._sockets.ask(transfer)) is not None:
+            return reply
+        if transfer.is_over:
+            return Unreachable("the request was abandoned")
         step, arguments = transfer.request, request_arguments(transfer.request)
         if self._owns_http and transfer.size > _PIECE_BYTES:  # a user's transport may need the body as a whole
             arguments["content"], arguments["headers"]["Content-Length"] = _pieces_of(transfer), str(transfer.size)

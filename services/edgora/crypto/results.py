@@ -48,7 +48,7 @@ def run_key(input_key: ContentKey, trace: bytes) -> SigningKey:
 
     `trace` is the digest of the module's final memory, which only a server that ran the task knows.
     """
-    return SigningKey(hmac.digest(input_key.octets, b"edgora run" + trace, "sha256"))
+    return SigningKey(hmac.digest(input_key.octets, b"edgora run" + trace, "sha256"), is_lasting=False)
 
 
 def proof_of_run(key: SigningKey, offer_id: bytes, server: int, domain: Domain) -> HeldPart:

@@ -8,6 +8,7 @@ server, which adds the server that computes the task, which adds those that audi
     aad          = abi.encode(uint256 chainId, bytes32 genesisId, address ue, uint64 nonce, bytes32 moduleDigest)
     GCM's aad    = base64url(protected) || "." || base64url(aad)                              RFC 7516 5.1, step 14
     cipherDigest = H(iv || ciphertext || tag)                  an Offer's inputDigest, a ResultHash's cipherDigest
+                   From version 12 on, the inputDigest of more than 16 KiB may be the SHA-256 of those bytes.
     keyCommit    = HMAC-SHA256(content key, "edgora key")      in the Offer, which the UE signs
     salt         = HMAC-SHA256(content key of the input, "edgora result")
     resultDigest = H(salt || uint16 result code, big endian || output)
@@ -38,6 +39,7 @@ from edgora.wire.encoding.hashing import keccak
 from edgora.wire.errors import Refused, TooLarge, WireError
 from edgora.wire.rest import JweEnvelope, JweRecipient, JweRecipientHeader
 from edgora.wire.units import Digest
+from edgora.wire.versions import RuleSet
 
 MAX_SEALED_OCTETS: Final = 16 * 1024 * 1024
 """The most bytes in an envelope. A larger result travels as a file (`crypto.results`)."""
@@ -48,8 +50,9 @@ Entropy = Callable[[int], bytes]
 """A function that returns the given number of random bytes, like `secrets.token_bytes`."""
 
 _PROTECTED: Final = base64.urlsafe_b64encode(b'{"enc":"A256GCM"}').rstrip(b"=")
-_OTHER_ALPHABET: Final = str.maketrans("+/-_", "-_+/")
+_OTHER_ALPHABET: Final = bytes.maketrans(b"+/-_", b"-_+/")
 """Turns base64 into base64url, and back."""
+_MOST_FOR_KECCAK: Final = 16 * 1024
 _PREHASHED: Final = 0x8000
 """Marks the code in a digest over the hash of an output, so that this hash does not pass for an output."""
 _ALG: Final = "RSA-OAEP-256"
@@ -161,6 +164,19 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
         """The digest of iv, ciphertext and tag. It does not depend on the recipients."""
         return keccak(self.iv + self.ciphertext + self.tag)
 
+    def input_digest(self, rules: RuleSet) -> Digest:
+        """Return the digest for an offer of this input. SHA-256 takes an eighth of keccak's time, and frees the GIL."""
+        if not rules.lean_transfers or len(self.ciphertext) <= _MOST_FOR_KECCAK:
+            return self.cipher_digest
+        hasher = sha256(self.iv)
+        hasher.update(self.ciphertext)
+        hasher.update(self.tag)
+        return Digest(hasher.digest())
+
+    def is_input(self, digest: bytes, rules: RuleSet) -> bool:
+        """Whether an offer's digest names this input. That of keccak holds for any size."""
+        return digest == self.input_digest(rules) or digest == self.cipher_digest
+
     def to_jwe(self) -> JweEnvelope:
         return JweEnvelope(
             protected=_PROTECTED.decode(),
@@ -202,7 +218,7 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     @staticmethod
     def _decode_field(text: str, name: str, min_octets: int, max_octets: int) -> bytes:
         try:
-            octets = msgspec.convert(text.translate(_OTHER_ALPHABET) + "=" * (-len(text) % 4), bytes)
+            octets = msgspec.convert(text.encode().translate(_OTHER_ALPHABET).decode() + "=" * (-len(text) % 4), bytes)
         except ValueError:
             octets = None
         # Only the last group of characters can be written in several ways.
@@ -367,8 +383,7 @@ def _gcm_aad(aad: bytes) -> bytes:
 
 def _b64(octets: bytes) -> str:
     """Encode as base64url without padding. msgspec takes a third of the time of the module `base64`."""
-    text: str = msgspec.to_builtins(octets)
-    return text.translate(_OTHER_ALPHABET).rstrip("=")
+    return msgspec.json.encode(octets).translate(_OTHER_ALPHABET, delete=b'"=').decode()
 
 
 def _kid_digest(kid: str) -> bytes | None:

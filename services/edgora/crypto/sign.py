@@ -66,12 +66,13 @@ class SigningKey:
 
     __slots__ = ("_secret", "address")
 
-    def __init__(self, secret: bytes) -> None:
+    def __init__(self, secret: bytes, *, is_lasting: bool = True) -> None:
+        """A key that signs only once needs no blinding of its own, which takes as long as that signature."""
         if len(secret) > 32 or not 0 < int.from_bytes(secret) <= 2 * HALF_ORDER:
             raise ValueError("a secret key is a number of at most 32 bytes, above 0 and below the order of the curve")
         self._secret = bytes(secret).rjust(32, b"\0")
-        # libsecp256k1 blinds its arithmetic against side channels, with a seed that an observer must not know.
-        wallycore.secp_randomize(keccak(b"edgora blinding" + self._secret))
+        if is_lasting:  # libsecp256k1 blinds its arithmetic against side channels, with a seed that no observer knows
+            wallycore.secp_randomize(keccak(b"edgora blinding" + self._secret))
         self.address = address_of(public_key_of(self._secret))
 
     @classmethod

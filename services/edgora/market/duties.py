@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from edgora.market.audits.auditors import budget_ms_at, fetch_ms_at
 from edgora.market.audits.channels import is_abandoned
-from edgora.market.machine import BatchView, Market
+from edgora.market.machine import Market
 from edgora.market.model import rules
-from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, Lock, Task, with_run
+from edgora.market.model.records import ENDED_UNPAID, LAST_DRAW, BatchRecord, Lock, Task, with_run
 from edgora.market.tasks import caller_time, checkers, debts, fine_limits, lifecycle, turns
 from edgora.market.tasks.checks import AUDIT_EXTRA_MS, AUDIT_RUN_FACTOR, tasks_awaiting_draw
 from edgora.wire.encoding.codec import to_u128
@@ -104,7 +104,7 @@ class AuditDuty(NamedTuple):
 class SettlementDuty(NamedTuple):
     """A batch of payments, closed to further tasks, that must be certified or sent to the chain."""
 
-    batch: BatchView
+    record: BatchRecord
     payload: SettlementPayload
     certify: bool
     """True if the batch needs a SETTLEMENT on the ledger. False if it is certified and must be sent to the chain."""
@@ -365,13 +365,12 @@ def _has_unfinished_work(market: Market) -> bool:
 
 def settlement_duty(market: Market) -> SettlementDuty | None:
     """The batch that must go to the chain next; None if there is none."""
-    view = market.batch()
-    if view is None:
+    record = market.execution.state.batch
+    if record is None:
         return None
-    record = view.record
     needs_certificate = record.certified_epoch is None or record.certified_epoch < market.meta.chain_epoch
     payload = SettlementPayload(record.id, record.hash)
-    return SettlementDuty(view, payload, certify=needs_certificate, first=_first_publisher(market, record.id))
+    return SettlementDuty(record, payload, certify=needs_certificate, first=_first_publisher(market, record.id))
 
 
 def _first_publisher(market: Market, batch_id: int) -> int:

@@ -1,6 +1,7 @@
 """A node's storage for large data: modules, sealed inputs, results and logs. It holds only ciphertext and code."""
 
 from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from enum import StrEnum
 from typing import NamedTuple, Protocol
 
@@ -33,6 +34,10 @@ class Blobs(Protocol):
         The blob is durable when the call returns. Pass `durable=False` for a copy of data that other nodes have too.
         A power failure may lose or damage that copy.
         """
+        ...
+
+    def together(self, *, durable: bool) -> AbstractContextManager[object]:
+        """Write the small blobs that are put in the block at its end, with one flush. If it fails, any may be missing."""
         ...
 
     def get(self, area: StorageArea, key: bytes) -> bytes | None: ...

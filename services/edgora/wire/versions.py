@@ -183,6 +183,8 @@ class RuleSet:
     """A server that repeats a native task may file the digests of what it printed, for the user to compare."""
     user_bans: bool = False
     """Bans and late checkers are kept for each user. A server that differs or is far slower than another gets a ban."""
+    lean_transfers: bool = False
+    """Every node takes raw uploads and request sockets, and SHA-256 as the digest of a large input. No block changes."""
 
     def has_kind(self, kind: int) -> bool:
         return 1 <= kind <= self.last_kind
@@ -351,9 +353,11 @@ _ELEVENTH = replace(
 _TWELFTH = replace(
     _ELEVENTH,
     changes="Users can compare what a native function has printed on each of its servers. "
-    "A server that keeps a user waiting, by a false check or a slow run, comes last for that user at that source.",
+    "A server that keeps a user waiting, by a false check or a slow run, comes last for that user at that source. "
+    "Inputs travel as raw bytes, and large ones are hashed with SHA-256.",
     compared_prints=True,
     user_bans=True,
+    lean_transfers=True,
 )
 _IN_ORDER = _FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH, _SEVENTH, _EIGHTH, _NINTH, _TENTH, _ELEVENTH, _TWELFTH
 _RULES = dict(enumerate(_IN_ORDER, start=1))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from edgora.client.account.sellers import Seller, members_among
 from edgora.client.account.session import Listing, Session, server_url, source_url
-from edgora.client.keys.trust import hex0x
+from edgora.client.keys.trust import unhex
 from edgora.wire import rest
 from edgora.wire.errors import Refused
 
@@ -23,7 +23,7 @@ def checked_servers(servers: object) -> str | None:
 
 def is_member(session: Session, server: rest.Server) -> bool:
     """Whether a server is a member. It must come from a `Listing`, where its signer and its admission are proven."""
-    return server.admitted or server.signer in map(hex0x, session.known()[0].validators)
+    return server.admitted or unhex(server.signer) in session.known()[0].validators
 
 
 def may_read(session: Session, server: rest.Server, *, for_members: bool) -> bool:

@@ -119,7 +119,7 @@ class _Filing(NamedTuple):
 class Trust:
     """Verifies the ledger's proofs, starting from a genesis document. It remembers the validators of each epoch."""
 
-    __slots__ = ("domain", "genesis", "handovers", "id", "long_terms", "market", "terms", "validators")
+    __slots__ = ("_last_filing", "domain", "genesis", "handovers", "id", "long_terms", "market", "terms", "validators")
 
     def __init__(self, genesis: Genesis) -> None:
         self.genesis = genesis
@@ -136,6 +136,7 @@ class Trust:
         """The newest proven terms of each server, with the block height of the proof."""
         self.long_terms: dict[int, tuple[int, Terms]] = {}
         """The same for the terms that a long advert adds."""
+        self._last_filing: tuple[object, _Filing | None] = None, None
 
     @classmethod
     def from_document(cls, document: bytes, pinned: bytes | None) -> "Trust":
@@ -337,21 +338,28 @@ class Trust:
         """Verify and yield the task's filings that the ledger accepted."""
         transactions = {p.tx_hash: p for p in proofs if p.kind == "tx" and p.name == "RESULT_HASH"}
         for item in proofs:
-            if item.kind != "receipt" or item.name != "RESULT_HASH" or item.tx_hash not in transactions:
-                continue
-            receipt_proof = _decode_proof(item, ReceiptProof)
-            tx_proof = _decode_proof(transactions[item.tx_hash], TxProof)
-            self.verify_receipt(receipt_proof)
-            self.verify_transaction(tx_proof)
-            tx, receipt = tx_proof.tx.tx, receipt_proof.receipt
-            succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code  # code 0 means success
-            if succeeded and tx.kind == Kind.RESULT_HASH:
-                filed = decode(tx.payload, ResultHash)
-                if filed.offer_id == task:
-                    # The output begins with the kind. Rules before version 4 add nothing to that, and admit nobody.
-                    stated, (validators, _, _) = receipt.output[2:], self._epoch_context(tx_proof.certificate)
-                    counts = stated == FILING_COUNTS if stated else tx.sender in validators
-                    yield _Filing(filed, tx.sender, tx_proof.headers[0].height, counts)
+            if item.kind == "receipt" and item.name == "RESULT_HASH" and item.tx_hash in transactions:
+                filing = self._filing(item, transactions[item.tx_hash])
+                if filing is not None and filing.filed.offer_id == task:
+                    yield filing
+
+    def _filing(self, of_receipt: StatedProof, of_tx: StatedProof) -> _Filing | None:
+        """Verify a pair of proofs, unless it was the last. Return None if it shows no filing that was accepted."""
+        name, (last_name, filing) = (of_receipt.proof, of_tx.proof, self.epoch), self._last_filing
+        if name == last_name:
+            return filing
+        receipt_proof, tx_proof = _decode_proof(of_receipt, ReceiptProof), _decode_proof(of_tx, TxProof)
+        self.verify_receipt(receipt_proof)
+        self.verify_transaction(tx_proof)
+        tx, receipt, filing = tx_proof.tx.tx, receipt_proof.receipt, None
+        succeeded = tx.digest(self.domain) == receipt.tx_hash and not receipt.code  # code 0 means success
+        if succeeded and tx.kind == Kind.RESULT_HASH:
+            # The output begins with the kind. Rules before version 4 add nothing to that, and admit nobody.
+            stated, (validators, _, _) = receipt.output[2:], self._epoch_context(tx_proof.certificate)
+            counts = stated == FILING_COUNTS if stated else tx.sender in validators
+            filing = _Filing(decode(tx.payload, ResultHash), tx.sender, tx_proof.headers[0].height, counts)
+        self._last_filing = name, filing
+        return filing
 
     def _run_address(self, filed: ResultHash, server: int) -> bytes:
         """Return the signer of a server's proof of its run, or b"" if the filing has no valid one."""

@@ -8,7 +8,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from statistics import median_low
 
-from edgora.client.network.nearness import TIE_MS
+from edgora.client.network.nearness import TIE_MS, is_clearly_nearer
 from edgora.client.network.steps import Http
 
 MIN_RATE = 4_000
@@ -49,6 +49,10 @@ class Link:
     _round_trips: dict[str, deque[int]] = field(default_factory=dict)
     _near_ms: dict[str, int] = field(default_factory=dict)
     """When each server last answered within `TIE_MS`."""
+    steady: tuple[str, int] | None = None
+    """The first node and its round trip in the last survey, if no other was nearer in any round."""
+    steady_ms: int = 0
+    """When that node last answered about as quickly. On a busy platform all seem far, and probes make it busier."""
     _past_offline_ms: int = 0
 
     @property
@@ -166,6 +170,11 @@ class Transfer:
         self.reply_began_ms = self.moved_ms = self._link.moved_ms = now_ms
         self.expected = expected
 
+    def forget_reply(self) -> None:
+        """Note that the request is sent again, another way."""
+        self.reply_began_ms, self.is_length_guessed = None, False
+        self.received = self.expected = 0
+
     def receive(self, now_ms: int, count: int) -> None:
         self.received += count
         if self.received > self.expected:  # without a stated length, assume that half has come
@@ -192,6 +201,8 @@ class Transfer:
         waited_ms = self.reply_began_ms - self.began_ms
         if waited_ms < TIE_MS:
             link.note_near(self.server, now_ms)
+        if link.steady and link.steady[0] == self.server and not is_clearly_nearer(link.steady[1], waited_ms):
+            link.steady_ms = now_ms
         if self.size > _SMALL_BYTES:
             sending_ms = max(1, waited_ms // 4, waited_ms - link.round_trip_ms(self.server))
             link.up_rate = _updated_rate(link.up_rate, 1000 * self.size // sending_ms, sending_ms)

@@ -16,7 +16,7 @@ from edgora.wire import rest
 
 _INTERVAL_MS = 7_000
 _NEAR_INTERVAL_MS = 30_000
-"""The interval while the first node is near, so that only one that the user lists earlier could replace it."""
+"""The interval while the first node is near, or no farther than when it last beat all others."""
 _NEAR_FOR_MS = 3_000
 """How long one quick answer shows that a node is near."""
 _ROUNDS, _ROUND_PAUSE_MS = 4, 700
@@ -40,7 +40,7 @@ def survey_if_due(nodes: Nodes, now_ms: int) -> Flow[None] | None:
     if nodes.link.is_busy:  # probes would wait behind its bytes
         return None
     first = nodes.nearest_node
-    if nodes.link.was_near_since(first, now_ms - _NEAR_FOR_MS) and not _may_return(nodes, now_ms):
+    if _may_stay(nodes, first, now_ms):
         return None
     nodes.next_survey_ms = now_ms + _INTERVAL_MS
     return _survey(nodes, first)
@@ -101,13 +101,21 @@ def _may_return(nodes: Nodes, now_ms: int) -> bool:
     return nodes.nearest_node != nodes.given[0] and now_ms - nodes.surveyed_ms >= _NEAR_INTERVAL_MS
 
 
+def _may_stay(nodes: Nodes, first: str, now_ms: int) -> bool:
+    """Whether the first node's latest answers show that no survey is needed."""
+    link, since_ms = nodes.link, now_ms - _NEAR_FOR_MS
+    if link.steady and link.steady[0] == first and now_ms - nodes.surveyed_ms < _NEAR_INTERVAL_MS:
+        return link.steady_ms >= since_ms
+    return link.was_near_since(first, since_ms) and not _may_return(nodes, now_ms)
+
+
 def _survey(nodes: Nodes, first: str) -> Flow[None]:
     given, now_ms = nodes.given, (yield Now())
     if not nodes.link.was_near_since(first, now_ms - _NEAR_FOR_MS):
         yield from measure(nodes, first)
-    if nodes.link.was_near_since(first, now_ms - _NEAR_FOR_MS) and not _may_return(nodes, now_ms):
+    if _may_stay(nodes, first, now_ms):
         return
-    nodes.surveyed_ms, first_ms = now_ms, None
+    nodes.surveyed_ms, nodes.link.steady, first_ms = now_ms, None, None
     rivals = {url: 0 for url in given if url != first and url not in nodes.demoted}
     for number in range(_ROUNDS):
         if number:
@@ -124,6 +132,7 @@ def _survey(nodes: Nodes, first: str) -> Flow[None]:
             if takes_first_place(ms, first_ms, is_listed_earlier=given.index(url) < given.index(first))
         }
         if not rivals:
+            nodes.link.steady = None if number else (first, first_ms)
             return
     nodes.put_first(ranked(list(rivals), rivals)[0])
 

@@ -28,19 +28,13 @@ from edgora.client.files import download_result
 from edgora.client.keys.trust import CertifiedResult, Untrusted, hex0x, newest_epoch, salted_digest
 from edgora.client.network.link import LARGE_REPLY_BYTES
 from edgora.client.network.nearness import is_clearly_nearer
-from edgora.client.network.nodes import (
-    ask_several,
-    decode_reply,
-    demote_node,
-    enlist_standby,
-    learn_epochs,
-    weak_quorum_size,
-)
+from edgora.client.network.nodes import ask_several, demote_node, enlist_standby, learn_epochs, weak_quorum_size
 from edgora.client.network.steps import Done, Flow, Http, Now, Pause, Tell, TimeOnline, UnixTime, WriteJournal
 from edgora.client.network.turns import Turns
 from edgora.client.tasks.agreement import validators_agree
 from edgora.client.tasks.inputs import upload_to_executor
 from edgora.client.tasks.logs import context_of, doubted_prints, log_of_member, log_of_result
+from edgora.client.tasks.raw_results import Polled, poll_headers, read_delivery
 from edgora.client.tasks.ticket import Ticket
 from edgora.client.tasks.transactions import post_task_action
 from edgora.client.tasks.watch import (
@@ -239,12 +233,14 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
     disputed = is_outvoted = False
     resubmitted = False
 
-    def poll() -> Flow[rest.TaskDelivery]:
+    def poll() -> Flow[Polled]:
         """Poll for the task. If no node knows it, or the polls reach too few nodes, resubmit it once and poll again."""
         nonlocal resubmitted
         most_ms = 1 if is_look else max(_FIRST_POLL_MS // 2, (yield from _time_for_check(session, ticket)))
         try:
-            answer = yield from turns.run(_poll_delivery(session, path, polls, is_brief=follows_later, most_ms=most_ms))
+            answer = yield from turns.run(
+                _poll_delivery(session, ticket, polls, is_brief=follows_later, most_ms=most_ms)
+            )
         except NotFound:
             if resubmitted:
                 raise
@@ -256,7 +252,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
                 return answer
         resubmitted = True
         yield from _resubmit(session, ticket)
-        return (yield from turns.run(_poll_delivery(session, path, polls)))
+        return (yield from turns.run(_poll_delivery(session, ticket, polls)))
 
     while True:
         answer = yield from retry_not_found(poll, patience_ms)
@@ -271,7 +267,7 @@ def _deliver(session: Session, ticket: Ticket, patience_ms: int, *, follows: boo
             yield Tell(state.state.lower(), last_why)
         if answer.result is not None and not is_stalled_pack(state):
             try:
-                delivery = yield from _verify_and_open(session, ticket, answer.result, answer.proofs)
+                delivery = yield from _verify_and_open(session, ticket, answer)
                 break
             except _ExecutorLied as error:  # dispute once, then wait for the auditors' result
                 if disputed or ticket.secret is None:  # a ticket of an old release has no secret
@@ -404,8 +400,8 @@ def _resubmit(session: Session, ticket: Ticket) -> Flow[None]:
 
 
 def _poll_delivery(
-    session: Session, path: str, polls: int, *, is_brief: bool = False, most_ms: int = _HELD_ALONE_MS
-) -> Flow[rest.TaskDelivery]:
+    session: Session, ticket: Ticket, polls: int, *, is_brief: bool = False, most_ms: int = _HELD_ALONE_MS
+) -> Flow[Polled]:
     """Long-poll for the task's state, proofs and result. The node answers once it has a certified result or times out.
 
     The duration doubles with each earlier poll (`polls`), so that busy nodes are not polled constantly.
@@ -421,19 +417,19 @@ def _poll_delivery(
             first_ms += min(_FAR_ROUND_TRIPS * far_ms, _FIRST_POLL_MS) * is_clearly_nearer(near_ms, far_ms)
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     long_poll_ms = min(long_poll_ms, most_ms)
-    request = Http("GET", f"{path}/delivery?attested=true&timeout_ms={long_poll_ms}")
-    accept = partial(decode_reply, kind=rest.TaskDelivery)
-    ((_, delivery),) = yield from ask_several(session, request, accept, long_poll_ms=long_poll_ms)
+    path = f"/v1/tasks/{hex0x(ticket.task)}/delivery?attested=true&timeout_ms={long_poll_ms}"
+    request = Http("GET", path, headers=poll_headers(ticket.offer))
+    ((_, delivery),) = yield from ask_several(session, request, read_delivery, long_poll_ms=long_poll_ms)
     return delivery
 
 
-def _verify_and_open(
-    session: Session, ticket: Ticket, sealed: rest.SealedResult, proofs: rest.TaskProofs
-) -> Flow[Delivery]:
+def _verify_and_open(session: Session, ticket: Ticket, polled: Polled) -> Flow[Delivery]:
     """Verify and decrypt a result. Raises Refused if it is forged."""
-    offer = ticket.offer
+    offer, sealed, proofs, envelope = ticket.offer, polled.result, polled.proofs, polled.envelope()
+    assert sealed is not None
+    if polled.ciphertext is not None:  # a `Delivery` shows the whole envelope
+        sealed = replace(sealed, envelope=envelope.to_jwe())
     trust, _ = session.known()
-    envelope = Envelope.from_jwe(sealed.envelope)
     yield from learn_epochs(session, newest_epoch((*proofs.items, *proofs.confirmations)))
     certified = trust.certified_result(ticket.task, envelope.cipher_digest, proofs.items)
     if certified is None:

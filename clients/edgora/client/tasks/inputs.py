@@ -20,8 +20,10 @@ from edgora.client.network.nodes import ask, decode_reply, is_reachable
 from edgora.client.network.steps import Flow, Tell
 from edgora.crypto.seal import ContentKey, Envelope, reseal_with_key
 from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
 from edgora.wire.errors import EdgoraError, NotFound
 from edgora.wire.market.transactions import Offer, OfferFlag
+from edgora.wire.rest.lean import RAW, RawBody
 from edgora.wire.tasks.runtimes import kind_of
 
 _RETRY_UPLOAD_TIMEOUT_MS = 60_000
@@ -45,15 +47,19 @@ def upload_input(
     headers: Mapping[str, str] | None = None,
 ) -> Flow[rest.StoredInput]:
     """Upload a sealed input to the server at the URL `node`. With `once`, a network error is not retried."""
-    body = rest.InputUpload(
-        offer=offer_body(offer), envelope=envelope.to_jwe(), result_key=hex0x(session.wallet.sealing.public.spki)
-    )
+    result_key = session.wallet.sealing.public.spki
+    if session.has_lean_transfers:
+        head = encode((offer, msgspec.structs.replace(envelope, ciphertext=b""), result_key))
+        body, kind = encode(RawBody(head, envelope.ciphertext)), RAW
+    else:
+        upload = rest.InputUpload(offer=offer_body(offer), envelope=envelope.to_jwe(), result_key=hex0x(result_key))
+        body, kind = msgspec.json.encode(upload), "application/json"
     trust, _ = session.known()  # the consortium's identity, which gives the signing domains
     offer_id = offer.digest(trust.market)
     query = f"offer={hex0x(offer_id)}&{session.wallet.upload_query(trust.domain, offer_id)}"
     path = f"/v1/inputs/{hex0x(offer.input_digest)}?{query}"
     reply = yield from ask(
-        session, "PUT", path, msgspec.json.encode(body), headers=headers, node=node, timeout_ms=timeout_ms, once=once
+        session, "PUT", path, body, content_type=kind, headers=headers, node=node, timeout_ms=timeout_ms, once=once
     )
     return decode_reply(reply, rest.StoredInput)
 

@@ -78,6 +78,7 @@ export class Session extends Nodes {
   unchecked = { deliveredMs: /** @type {Map<string, number>} */ (new Map()), lookedMs: 0 };
   /** @type {Set<string>} "task executor" pairs: this executor has had the task's input directly from us */
   directUploads = new Set();
+  hasLeanTransfers = false; // whether the nodes take raw uploads; if a node lies about it, they refuse the upload
   hasWorkingRules = false; // whether an upgrade to the rules that new tasks need is proven (working-rules.js)
   isKeyKept = false; // whether the user's key outlives this client
   reportsProgress = false; // whether the user has set `onEvent`, and so wants the ledger's events

@@ -16,6 +16,7 @@ import { OAEP, sha256, subtleCrypto } from "./wallet.js";
 /** @typedef {{protected: string, aad: string, iv: string, ciphertext: string, tag: string, recipients: Recipient[]}} Jwe */
 
 const MAX_PLAINTEXT_OCTETS = 16 * 1024 * 1024;
+export const LARGE_INPUT_OCTETS = 16 * 1024; // under lean transfers, a larger input is hashed with SHA-256 and sent raw
 const TAG_OCTETS = 16;
 const REFERENCE_IV = utf8("edgora file\0");
 const PREHASHED = 0x8000; // marks the code in a digest over the hash of an output
@@ -68,8 +69,9 @@ export const reseal = async (jwe, key, recipient) => ({ ...jwe, recipients: awai
  * @param {Octets} recipient the server's RSA public key, as SPKI
  * @param {Octets} aad from `sealContext`
  * @param {(octets: Octets) => Octets} [random] fills a buffer with random bytes
+ * @param {boolean} [isLean] whether the rules have lean transfers
  */
-export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets)) {
+export async function seal(plaintext, recipient, aad, random = (octets) => crypto.getRandomValues(octets), isLean = false) {
   if (plaintext.length > MAX_PLAINTEXT_OCTETS) throw tooLarge(`${plaintext.length} bytes to seal; at most ${MAX_PLAINTEXT_OCTETS} are allowed`);
   const key = random(new Uint8Array(32));
   const iv = random(new Uint8Array(12));
@@ -91,7 +93,7 @@ export async function seal(plaintext, recipient, aad, random = (octets) => crypt
     key,
     octets: ciphertext.length,
     /** The digest of iv, ciphertext and tag. It does not depend on the recipients. */
-    digest: keccak(iv, sealed),
+    digest: isLean && ciphertext.length > LARGE_INPUT_OCTETS ? await sha256(concat(iv, sealed)) : keccak(iv, sealed),
     /** The commitment to the content key, which goes into the offer. */
     commit: await hmac(key, utf8("edgora key")),
     /** The salt of the result's digest. */

@@ -1,12 +1,14 @@
 // Uploading sealed inputs. An input goes to the source, the server that forwards it to the task's executor. If the
 // source fails to, the client uploads it to the executor itself.
 
-import { hex0x } from "../wire/bytes.js";
+import { concat, fromBase64url, hex0x, unhex } from "../wire/bytes.js";
 import { EdgoraError } from "../wire/errors.js";
-import { reseal } from "../keys/sealing.js";
+import { LARGE_INPUT_OCTETS, reseal } from "../keys/sealing.js";
 import { isUnnamedStranger, mayRead } from "../account/readers.js";
 import { CACHE_TTL_MS } from "../account/session.js";
 import { offerBody } from "../keys/trust.js";
+import { pack } from "../wire/msgpack.js";
+import { encode } from "../wire/shapes.js";
 import { Offer } from "../wire/structures.js";
 
 /** @import { Jwe } from "../keys/sealing.js" */
@@ -29,8 +31,18 @@ const MAX_CACHED_OCTETS = 64 * 1024 * 1024; // the most bytes of sealed inputs t
 export async function uploadInput(session, offer, envelope, accept, options) {
   const id = Offer.digest(offer, session.trust.market);
   const query = `offer=${hex0x(id)}&${await session.uploadQuery(id)}`;
-  const body = JSON.stringify({ offer: offerBody(offer), envelope, result_key: hex0x(session.wallet.rsaSpki) });
-  return session.askSeveral("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${query}`, accept, { body, ...options });
+  const sent = session.hasLeanTransfers && offer.inputOctets > LARGE_INPUT_OCTETS
+    ? { body: rawBody(offer, envelope, session.wallet.rsaSpki), contentType: "application/msgpack" }
+    : { body: JSON.stringify({ offer: offerBody(offer), envelope, result_key: hex0x(session.wallet.rsaSpki) }) };
+  return session.askSeveral("PUT", `/v1/inputs/${hex0x(offer.inputDigest)}?${query}`, accept, { ...sent, ...options });
+}
+
+/** The format is in edgora.wire.rest.lean. @param {OfferFields} offer @param {Jwe} jwe @param {Uint8Array} resultKey */
+function rawBody(offer, jwe, resultKey) {
+  const [aad, iv, ciphertext, tag] = [jwe.aad, jwe.iv, jwe.ciphertext, jwe.tag].map((text) => fromBase64url(text, "envelope"));
+  const recipients = jwe.recipients.map(({ header, encrypted_key: key }) => [unhex(header.kid), fromBase64url(key, "envelope")]);
+  const ofThree = Uint8Array.of(0x93); // begins an array of three items
+  return pack([concat(ofThree, encode(Offer, offer), pack([aad, iv, new Uint8Array(), tag, recipients]), pack(resultKey)), ciphertext]);
 }
 
 /**

@@ -113,16 +113,21 @@ export async function ensureFunds(session, maximum, account, maxWaitMs, report) 
   return deposit(session, missing > plenty ? missing : plenty, ({ free }) => BigInt(free) >= maximum, undefined, maxWaitMs, report);
 }
 
+const LEAN_VERSION = 12;
+
 /** @param {Session} session @param {Order} order @param {OrderQuote} quote @param {Preferences} preferences */
 async function sealOffer(session, order, quote, preferences) {
   const { trust, wallet } = session;
-  const { servers } = await session.getListing(CACHE_TTL_MS);
+  const { servers, info } = await session.getListing(CACHE_TTL_MS);
+  session.hasLeanTransfers = info.rules.version >= LEAN_VERSION;
   const source = servers.find(({ id }) => id === quote.source) ?? { id: quote.source };
   if (!mayRead(session, source, preferences)) throw unavailable(`server ${source.id} is no longer a member`, { field: "source", fix: "ask again" });
   const recipient = trust.serverKey(source);
   const nonce = fromBigEndian(crypto.getRandomValues(new Uint8Array(8))) >> 11n; // 53 bits, so exact in JSON
   const binding = { ue: wallet.address, nonce, moduleDigest: moduleDigest(order.module) };
-  const { envelope, key, octets, digest, commit, salt, secret } = await seal(order.plaintext, recipient, sealContext(trust, binding));
+  const { envelope, key, octets, digest, commit, salt, secret } = await seal(
+    order.plaintext, recipient, sealContext(trust, binding), undefined, session.hasLeanTransfers,
+  );
   /** @type {OfferFields} */
   const offer = {
     ...binding, inputDigest: digest, inputOctets: octets, outputOctets: order.outputOctets, memoryPages: order.memoryPages,

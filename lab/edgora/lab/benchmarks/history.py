@@ -218,7 +218,7 @@ class LedgerWriter:
             self._facts_reported += 1
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify:  # the batch is already certified, so pay it on the chain
-            batch = duty.batch.record
+            batch = duty.record
             chain.settle(batch.id, batch.task_root, batch.payload, now_ms // 1000)
         for seller in self.consortium.sellers:
             for fact in chain.facts[self._facts_reported :]:

@@ -3,6 +3,7 @@
 import errno
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, cast
 
@@ -57,6 +58,9 @@ class _Blobs(_StaysOpen):
 
     def put(self, area: StorageArea, key: bytes, data: bytes, **_: bool) -> None:
         self._areas[area][key] = data, self._clock.now_ms()
+
+    def together(self, **_: bool) -> nullcontext[None]:
+        return nullcontext()
 
     def get(self, area: StorageArea, key: bytes) -> bytes | None:
         return self._areas[area][key][0] if self.has(area, key) else None

@@ -4,11 +4,13 @@ A durable file costs two fsyncs and a millisecond of CPU time. A durable row cos
 After a crash, a blob is either complete or absent.
 """
 
+import os
+import sqlite3
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Iterable, Mapping
-from contextlib import closing, suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -60,15 +62,18 @@ class _Connection:
         with self._lock, self._guard:
             return self._db.execute(query, values).fetchall()
 
-    def write(self, query: str, *values: object, durable: bool = False) -> None:
-        """Execute a write. Unless `durable` is set, it waits for the disk only when SQLite checkpoints its WAL."""
+    @contextmanager
+    def transaction(self, *, durable: bool) -> Iterator[sqlite3.Connection]:
+        """Unless `durable` is set, its commit waits for the disk only when SQLite checkpoints its WAL."""
         with self._lock, self._guard:
             if durable is not self._durable:  # setting the pragmas every time would cost a third of a write
                 self._db.execute(f"PRAGMA synchronous = {'FULL' if durable else 'NORMAL'}")
                 # A checkpoint waits for the disk, so writes that are not durable trigger one far less often.
                 self._db.execute(f"PRAGMA wal_autocheckpoint = {1_000 if durable else 16_000}")  # in pages
                 self._durable = durable
-            self._db.execute(query, values)
+            with self._db:
+                self._db.execute("BEGIN")
+                yield self._db
 
     def close(self) -> None:
         with self._lock:
@@ -88,40 +93,70 @@ class BlobFiles:
         path = folder / "small.sqlite"
         rebuild_if_damaged(path, _rescue)
         guard = DamageGuard(path)
-        # With two connections, a read never waits for a write's fsync.
+        # With two connections, a listing never waits for a write's fsync.
         self._writer = _Connection(path, guard)
         self._reader = _Connection(path, guard)
         self._recent = OrderedDict[tuple[StorageArea, bytes], bytes]()
-        """The newest rows. A task asks for its own ten times, and each write empties SQLite's cache for the reader."""
+        """The rows in use. A task asks for its own ten times, and each write empties SQLite's cache for the reader."""
         self._changing = threading.Lock()
         """Keeps those in step with the table."""
+        self._gathered: dict[tuple[StorageArea, bytes], bytes] | None = None
+        """The rows that wait for the end of `together`."""
 
     def _path(self, area: StorageArea, key: bytes) -> Path:
         return self._folder / area / key.hex()
 
     def put(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool = True) -> None:
-        # The key may exist in the other form, as a file or as a row. Each branch deletes that copy last.
-        path = self._path(area, key)
-        if len(data) <= MAX_ROW_OCTETS:
-            row = (area, key, time.time_ns() // 1_000_000, data)
-            with self._changing:
-                self._writer.write("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", *row, durable=durable)
-                self._recent[area, key] = bytes(data)
-                if len(self._recent) > _RECENT_ROWS:
-                    self._recent.popitem(last=False)
-            path.unlink(missing_ok=True)
-            return
-        if durable:
-            write_file(path, data)
+        # The key may exist in the other form, as a file or as a row. That copy is deleted last.
+        if len(data) > MAX_ROW_OCTETS:
+            if durable:
+                write_file(self._path(area, key), data)
+            else:
+                write_atomically(self._path(area, key), data, flush=False, suffix=".new")
+            self._delete_row(area, key)
+        elif self._gathered is None:
+            self._write_rows({(area, key): bytes(data)}, durable=durable)
         else:
-            write_atomically(path, data, flush=False, suffix=".new")
-        self._delete_row(area, key)
+            self._gathered[area, key] = bytes(data)
 
-    def get(self, area: StorageArea, key: bytes) -> bytes | None:
+    @contextmanager
+    def together(self, *, durable: bool) -> Iterator[None]:
+        rows = self._gathered = {}
+        try:
+            yield
+        finally:
+            self._gathered = None
+        self._write_rows(rows, durable=durable)
+
+    def _write_rows(self, rows: Mapping[tuple[StorageArea, bytes], bytes], *, durable: bool) -> None:
+        now_ms = time.time_ns() // 1_000_000
+        with self._changing:
+            with self._writer.transaction(durable=durable) as database:
+                values = [(*name, now_ms, data) for name, data in rows.items()]
+                database.executemany("INSERT OR REPLACE INTO small VALUES (?, ?, ?, ?)", values)
+            for name, data in rows.items():
+                self._remember(name, data)
+        for area, key in rows:
+            with suppress(FileNotFoundError):
+                os.unlink(f"{self._folder}/{area}/{key.hex()}")  # noqa: PTH108 - a Path costs as much as the row
+
+    def _remember(self, name: tuple[StorageArea, bytes], data: bytes) -> None:
+        self._recent[name] = data
+        if len(self._recent) > _RECENT_ROWS:
+            self._recent.popitem(last=False)
+
+    def _row(self, area: StorageArea, key: bytes) -> bytes | None:
         if (recent := self._recent.get((area, key))) is not None:
             return recent
-        for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, area):
-            return bytes(data)
+        with self._changing:
+            for (data,) in self._reader.read("SELECT data FROM small WHERE key = ? AND room = ?", key, area):
+                self._remember((area, key), data)
+                return bytes(data)
+        return None
+
+    def get(self, area: StorageArea, key: bytes) -> bytes | None:
+        if (row := self._row(area, key)) is not None:
+            return row
         try:
             return self._path(area, key).read_bytes()
         except FileNotFoundError:
@@ -140,10 +175,8 @@ class BlobFiles:
         return self.size_of(area, key) is not None
 
     def size_of(self, area: StorageArea, key: bytes) -> int | None:
-        if (recent := self._recent.get((area, key))) is not None:
-            return len(recent)
-        for (octets,) in self._reader.read("SELECT length(data) FROM small WHERE key = ? AND room = ?", key, area):
-            return int(octets)
+        if (row := self._row(area, key)) is not None:
+            return len(row)
         try:
             return self._path(area, key).stat().st_size
         except FileNotFoundError:
@@ -154,8 +187,8 @@ class BlobFiles:
         self._path(area, key).unlink(missing_ok=True)
 
     def _delete_row(self, area: StorageArea, key: bytes) -> None:
-        with self._changing:
-            self._writer.write("DELETE FROM small WHERE key = ? AND room = ?", key, area)
+        with self._changing, self._writer.transaction(durable=False) as database:
+            database.execute("DELETE FROM small WHERE key = ? AND room = ?", (key, area))
             self._recent.pop((area, key), None)
 
     def all(self, area: StorageArea) -> Iterable[Stored]:

@@ -9,28 +9,20 @@ import asyncio
 import os
 import re
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextlib import suppress
 from http import HTTPStatus
 from ipaddress import IPv6Address, IPv6Network
-from typing import Any, NamedTuple, cast
+from typing import NamedTuple, cast
 from weakref import WeakKeyDictionary
 
 import httptools
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
-from edgora.wire.market.channels import MAX_MESSAGE_BYTES
-
 HEAD_SECONDS = 15.0
 """The timeout for a request's headers, counted from the connection's opening or the request's first byte."""
 MAX_HEADER_OCTETS = 64 * 1024
 """The limit on consecutive bytes outside a body: path, headers and trailers."""
-WEBSOCKETS: Mapping[str, Any] = {
-    "ws": "websockets-sansio",
-    "ws_max_size": MAX_MESSAGE_BYTES,
-    "ws_per_message_deflate": False,  # what is sealed does not shrink
-}
-"""The options of `uvicorn.Config` for a node."""
 TAKE_SECONDS = 30.0
 """How long a client may leave a pending response unread before its connection is aborted."""
 _MIN_TAKEN_OCTETS = 32 * 1024
@@ -125,7 +117,7 @@ class HttpConnection(HttpToolsProtocol):
         self._stop_write_timer()
 
     def handle_websocket_upgrade(self) -> None:
-        """Another protocol takes the connection, and its end is not reported here. It lasts seconds, or one pack."""
+        """Another protocol takes the connection, and its end is not reported here. Its route limits how many last."""
         self._count_out()
         super().handle_websocket_upgrade()
 

@@ -1,7 +1,7 @@
 """The one set-up of uvicorn, with which every service serves HTTP.
 
 `WebServer` serves in an event loop that is already running, and `run_web_server` is a whole process. Only this file and
-`http_connections` use uvicorn's internals, for which pyproject.toml bounds its version.
+the two `*_connections` use uvicorn's internals, for which pyproject.toml bounds its version.
 """
 
 import asyncio
@@ -16,7 +16,8 @@ from typing import Any, Literal, Self
 import uvicorn
 
 from edgora.adapters.net.http_conditions import ConditionsMiddleware
-from edgora.adapters.net.http_connections import IDLE_SECONDS, WEBSOCKETS, HttpConnection
+from edgora.adapters.net.http_connections import IDLE_SECONDS, HttpConnection
+from edgora.adapters.net.websocket_connections import WEBSOCKETS
 from edgora.foundation.systems import allow_many_files
 from edgora.wire.errors import Refused, Unavailable
 

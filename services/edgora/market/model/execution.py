@@ -112,15 +112,20 @@ class Execution:
         self.proposer = b""
         """The address of the validator that proposed the current block."""
         self.version = genesis.version
-        """The version of the rules that apply to the current block (`wire.versions`)."""
         self.events: list[msgspec.Struct] = []
         for server in genesis.servers:
             self.state.put_server(Server(server.id, server.signer, server.meta_hash, credit=self.params.credit0))
         self.state.drain()  # the genesis state is not part of the first block's writes
 
     @property
-    def rules(self) -> RuleSet:
-        return rules_of(self.version)
+    def version(self) -> int:
+        """The version of the rules that apply to the current block (`wire.versions`). Setting it sets `rules`."""
+        return self._version
+
+    @version.setter
+    def version(self, version: int) -> None:
+        self._version = version
+        self.rules: RuleSet = rules_of(version)
 
     @property
     def has_work_rounds(self) -> bool:
@@ -149,9 +154,9 @@ class Execution:
     def validator_index(self, server: int) -> int | None:
         """A server's validator index; None if it is not a validator. In the genesis set, the index is the server id."""
         electorate = self.state.validator_set
-        record = self.state.servers.get(server)
         if electorate is None:
             return server if server < self.genesis_validators else None
+        record = self.state.servers.get(server)
         return electorate.addresses.index(record.signer) if record and record.signer in electorate.addresses else None
 
     def is_trusted(self, server: int) -> bool:

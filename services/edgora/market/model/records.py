@@ -8,7 +8,22 @@ from typing import NamedTuple
 
 import msgspec
 
-from edgora.wire.encoding.codec import B20, B32, U8, U16, U32, U40, U48, U56, U64, U96, U128, decode, from_u96, to_u96
+from edgora.wire.encoding.codec import (
+    B20,
+    B32,
+    U8,
+    U16,
+    U32,
+    U40,
+    U48,
+    U56,
+    U64,
+    U96,
+    U128,
+    decode_own,
+    from_u96,
+    to_u96,
+)
 from edgora.wire.market import events
 from edgora.wire.market.instances import AnyInstance
 from edgora.wire.market.state_records import AccountTotals, ServerTerms
@@ -468,7 +483,7 @@ _LONG_TASK_HEADER = b"\xdc" + len(LongTask.__struct_fields__).to_bytes(2, "big")
 
 
 def decode_task(data: bytes) -> Task:
-    return decode(data, LongTask if data.startswith(_LONG_TASK_HEADER) else Task)
+    return decode_own(data, LongTask if data.startswith(_LONG_TASK_HEADER) else Task)
 
 
 class DisputeRecord(_Record, frozen=True):

@@ -5,7 +5,7 @@ After each block, the market drains them: it collects their changes as writes to
 
 from collections.abc import Callable, Iterator, Sequence
 
-from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.codec import decode_own, encode
 
 
 class Table[K, R]:
@@ -110,9 +110,9 @@ def int_key_codec(width: int) -> tuple[Callable[[int], bytes], Callable[[bytes],
 def int_keyed_table[R](letter: str, width: int, kind: type[R]) -> Table[int, R]:
     """A table whose keys are integers of `width` bytes."""
     encode_key, decode_key = int_key_codec(width)
-    return Table(letter, encode_key, decode_key, encode, lambda data: decode(data, kind))
+    return Table(letter, encode_key, decode_key, encode, lambda data: decode_own(data, kind))
 
 
 def bytes_keyed_table[R](letter: str, kind: type[R]) -> Table[bytes, R]:
     """A table whose keys are byte strings."""
-    return Table(letter, bytes, bytes, encode, lambda data: decode(data, kind))
+    return Table(letter, bytes, bytes, encode, lambda data: decode_own(data, kind))

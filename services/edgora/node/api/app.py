@@ -100,7 +100,8 @@ def build_app(
         separate_input_output_schemas=False,
     )
     traffic = TrafficLimits(_BODY_RULES, _MAX_BODY_OCTETS, limits.traffic_octets, upload_folder)
-    routers = [*routers, link.router(traffic.received_bytes), api_pages(app.title, _ABOUT, _LINKS, _WALKTHROUGH)]
+    # Routes are tried in their order, and every client probes its links.
+    routers = [link.router(traffic.received_bytes), *routers, api_pages(app.title, _ABOUT, _LINKS, _WALKTHROUGH)]
     for router in routers:
         app.router.routes += router.routes  # `include_router` would build each of them, and twice
     install(app)

@@ -22,6 +22,7 @@ from edgora.node.api.routes import (
     market,
     operations,
     papers,
+    request_sockets,
     tasks,
     tx,
 )
@@ -58,11 +59,13 @@ def create_app(
     version = importlib.metadata.version("edgora")
     genesis, follower, archive = member.genesis, member.follower, member.follower.archive
     prepare_schemas()
+    uploaders = UploadAuthenticator(genesis.ledger_domain(), follower)
     routers = (
         bulk.inputs_router(services.uploads),
         bulk.results_router(archive, services.deliveries, data.bulk),
         bulk.module_uploads_router(data.bulk, runner),
         bulk.module_downloads_router(data.bulk),
+        request_sockets.router(services, rate_limits, uploaders),
         kernels.router(),
         files.router(data.files.kept),
         tasks.offers_router(services.submissions, rate_limits.txs),
@@ -115,7 +118,7 @@ def create_app(
         routers,
         rate_limits.requests,
         settings.cors_origins,
-        uploaders=UploadAuthenticator(genesis.ledger_domain(), follower),
+        uploaders=uploaders,
         limits=settings.limits,
         upload_folder=settings.data_dir,
         client_header=settings.client_header,

@@ -108,7 +108,7 @@ class Settle:
         _log.info("settlement filed", extra={"batch": batch_id, "rule": code_name(receipt.code)})
 
     async def _settle(self, duty: SettlementDuty) -> None:
-        member, record = self._member, duty.batch.record
+        member, record = self._member, duty.record
         if self._chain_facts.memory.trouble:  # the chain was rolled back
             self.says = f"batch {record.id} is not paid: {self._chain_facts.memory.trouble}"
             return

@@ -78,7 +78,7 @@ class Inbox:
         if self._own_events:
             return self._own_events.popleft()
         lowest_first = self._take_count % _REVERSE_EVERY == 0
-        for traffic in reversed(TrafficClass) if lowest_first else TrafficClass:
+        for traffic in reversed(self._queues) if lowest_first else self._queues:
             if self._queues[traffic]:
                 item = self._queues[traffic].popleft()
                 self._release_space(item)

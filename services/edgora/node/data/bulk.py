@@ -28,7 +28,7 @@ from edgora.node.data.task_files import TaskFiles
 from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
 from edgora.node.view.member import Member
 from edgora.ports.blobs import StorageArea
-from edgora.wire.encoding.codec import decode, encode
+from edgora.wire.encoding.codec import decode_own, encode
 from edgora.wire.errors import NoSpace, NotFound, TooMany, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_MODULE, Held, HeldPart, LongOffer, Offer, OfferFlag
 from edgora.wire.tasks import peer
@@ -129,9 +129,7 @@ class Bulk:
     async def get(self, area: StorageArea, key: bytes) -> bytes | None:
         """Return a blob from the local store, or None. No other server is asked."""
         blobs = self._storage.blobs
-        octets = blobs.size_of(area, key)
-        self._storage.touch(area, key)
-        if octets is None:
+        if (octets := self.size_of(area, key)) is None:
             return None
         if octets <= MAX_INLINE_OCTETS:
             return blobs.get(area, key)
@@ -175,7 +173,7 @@ class Bulk:
         """Read and decode a local record. Return None if it is missing or was damaged by a power loss."""
         data = await self.get(area, key)
         try:
-            return None if data is None else decode(data, record_type)
+            return None if data is None else decode_own(data, record_type)
         except WireError:
             return None
 
@@ -190,7 +188,8 @@ class Bulk:
 
     def size_of(self, area: StorageArea, key: bytes) -> int | None:
         """Return the size of a blob in bytes, or None if it is not stored here."""
-        return self._storage.blobs.size_of(area, key) if self.has(area, key) else None
+        self._storage.touch(area, key)
+        return self._storage.size_of(area, key)
 
     async def store_upload(self, area: StorageArea, key: bytes, data: bytes, owner: Owner) -> bool:
         """Store an upload unless it is already stored. Return whether it was new."""
@@ -245,7 +244,7 @@ class Bulk:
             return local
 
         async def fetch_from(server: int) -> InputRecord:
-            fetched = InputRecord(offer, *await self._peers.sealed_input(server, offer_id, offer.input_digest))
+            fetched = InputRecord(offer, *await self._peers.sealed_input(server, offer_id))
             if part := await self._misfit(fetched):
                 raise Unavailable(f"server {server} sent an input whose {part} is not the offer's")
             return fetched
@@ -259,7 +258,7 @@ class Bulk:
         """Return the whole input that a source has sent unasked, and keep it for auditors. Raises Unavailable."""
         if not isinstance(whole := decode_answer(answer), peer.InputAnswer):
             raise Unavailable("its source sent no input")
-        record = InputRecord(offer, *opened_input(whole, whole.data, offer.input_digest))
+        record = InputRecord(offer, *opened_input(whole, whole.data))
         if part := await self._misfit(record):
             raise Unavailable(f"its source sent an input whose {part} is not the offer's")
         with contextlib.suppress(TooMany, NoSpace):
@@ -271,7 +270,8 @@ class Bulk:
         return await self._peers.calls(executor, offer_id, offer.call_bytes + 1024)
 
     async def _misfit(self, record: InputRecord) -> str:
-        part = await to_thread_if_large(record.offer.input_octets, misfit, self._member.genesis, record)
+        genesis, rules = self._member.genesis, self._member.market.rules
+        part = await to_thread_if_large(record.offer.input_octets, misfit, genesis, rules, record)
         if not part and self._keys is not None:
             try:
                 await self._keys.unwrap(record)

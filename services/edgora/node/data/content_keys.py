@@ -15,6 +15,7 @@ from edgora.node.data.records import InputRecord
 
 CACHED_KEYS = 4_096
 """The number of unwrapped keys in the cache."""
+_TASKS_UNDER_WAY = 256
 
 
 class ContentKeys:
@@ -29,6 +30,7 @@ class ContentKeys:
         """The digests of the retired keys that were used since the `OldKeyCleanup` duty last cleared this set."""
         self._unwrapped = FIFOCache[bytes, bytes | None](CACHED_KEYS)
         """Content keys by their wrapped form. None if unwrapping failed."""
+        self._resolved = FIFOCache[object, ContentKey](_TASKS_UNDER_WAY)
 
     async def unwrap(self, record: InputRecord) -> ContentKey:
         """Return an input's content key. Raises NotRecipient, or KeyMismatch if the offer commits to another key."""
@@ -41,4 +43,7 @@ class ContentKeys:
         wrapped = wrapped_key_for(record.envelope, key.public)
         if wrapped not in self._unwrapped:
             self._unwrapped[wrapped] = await asyncio.to_thread(key.unwrap, wrapped)
-        return resolve_content_key(record.envelope, self._unwrapped[wrapped], record.offer.key_commit)
+        name = wrapped, record.envelope.recipients, record.offer.key_commit
+        if name not in self._resolved:
+            self._resolved[name] = resolve_content_key(record.envelope, self._unwrapped[wrapped], name[-1])
+        return self._resolved[name]

@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 
 from cachetools import FIFOCache
+from msgspec.structs import replace
 
 from edgora.node.data.attestations import Attestations
 from edgora.node.data.bulk import Bulk
+from edgora.node.limits.threads import MAX_INLINE_OCTETS
 from edgora.node.view import resources
 from edgora.node.view.archive import TaskRecord
 from edgora.node.view.follower import BLOCK_WAIT_S, AppliedBlock, Follower
@@ -45,8 +47,8 @@ class Deliveries:
         self._wakeups = FIFOCache[bytes, asyncio.Event](MAX_AWAITED)
         follower.listen(self._on_block)
 
-    async def sealed_result(self, record: TaskRecord) -> rest.SealedResult:
-        """Return the sealed result of a task.
+    async def sealed_result(self, record: TaskRecord, apart: list[bytes] | None = None) -> rest.SealedResult:
+        """Return the sealed result of a task. A large ciphertext is put into `apart`, if that is given, and left out.
 
         Raises Conflict if the result is withheld (WITHHELD_STATES), NotFound if there is no result, and Unavailable if
         no holder can be reached.
@@ -70,6 +72,9 @@ class Deliveries:
             )
         servers = [*filed.holders, filed.executor]
         envelope, server = await self._bulk.sealed_result(record.offer_id, filed.code, filed.cipher_digest, servers)
+        if apart is not None and len(envelope.ciphertext) > MAX_INLINE_OCTETS:
+            apart.append(envelope.ciphertext)
+            envelope = replace(envelope, ciphertext=b"")
         return resources.build(
             rest.SealedResult,
             filed,
@@ -109,7 +114,9 @@ class Deliveries:
                                 return log
         raise NotFound("neither its executor nor a holder gives this task's log", field="id", fix="ask them yourself")
 
-    async def wait_for_delivery(self, offer_id: bytes, timeout_ms: int, *, attested: bool = False) -> rest.TaskDelivery:
+    async def wait_for_delivery(
+        self, offer_id: bytes, timeout_ms: int, *, attested: bool = False, apart: list[bytes] | None = None
+    ) -> rest.TaskDelivery:
         """Return a task with its proofs and, if available, its result.
 
         Waits until the result is certified, with its confirmations if the offer asks for them, or until the task ends
@@ -137,7 +144,7 @@ class Deliveries:
         is_confirmed = not (record.confirming_txs and self._uncertified(record, attestations))
         if is_confirmed and any(proof.name == "RESULT_HASH" for proof in proofs.items):
             with contextlib.suppress(Conflict, NotFound, Unavailable):  # the client asks another node
-                result = await self.sealed_result(record)
+                result = await self.sealed_result(record, apart)
         return rest.TaskDelivery(task=self._queries.task(record), proofs=proofs, result=result)
 
     async def _wait_for_certificate(self, record: TaskRecord, attestations: Attestations | None) -> None:

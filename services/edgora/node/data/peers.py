@@ -69,14 +69,12 @@ def decode_answer(data: bytes) -> peer.Answer:
         raise Unavailable(error.detail) from None
 
 
-def opened_input(first: peer.InputAnswer, ciphertext: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
-    """Return an input's envelope, and the key (SPKI) for the result. Raises Unavailable if it is not that input."""
+def opened_input(first: peer.InputAnswer, ciphertext: bytes) -> tuple[Envelope, bytes]:
+    """Return an input's envelope, and the key (SPKI) for the result. See `records.misfit` for their check."""
     try:
         envelope = msgspec.structs.replace(decode(first.head, Envelope), ciphertext=ciphertext)
     except WireError as error:
         raise Unavailable(f"a server's input: {error.detail}") from None
-    if envelope.cipher_digest != input_digest:
-        raise Unavailable(f"a server sent an input that does not match {input_digest.hex()}")
     return envelope, first.result_key
 
 
@@ -147,6 +145,8 @@ class Peers:
         `request_at` builds the request for the chunk at a given offset.
         """
         first = part = await self._call(server, request_at(0), kind)
+        if len(first.data) == first.total <= limit:
+            return first, first.data
         data = bytearray()
         while True:
             data += part.data
@@ -193,12 +193,12 @@ class Peers:
         _, data = await self._download(server, lambda offset: peer.GetCalls(offer_id, offset), peer.Chunk, limit)
         return data
 
-    async def sealed_input(self, server: int, offer_id: bytes, input_digest: bytes) -> tuple[Envelope, bytes]:
+    async def sealed_input(self, server: int, offer_id: bytes) -> tuple[Envelope, bytes]:
         """Fetch an input that `server` reseals for our node alone. Return it and the key (SPKI) for the result."""
         first, ciphertext = await self._download(
             server, lambda offset: peer.GetInputShared(offer_id, offset), peer.InputAnswer, MAX_INPUT
         )
-        return opened_input(first, ciphertext, input_digest)
+        return opened_input(first, ciphertext)
 
     async def hold(
         self, server: int, result: ResultRecord, log: bytes = b"", ahead: LongOffer | None = None

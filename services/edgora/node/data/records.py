@@ -13,6 +13,7 @@ from edgora.wire.consortium.key_document import ServerMetadata
 from edgora.wire.encoding.codec import B32, U8, decode, encode
 from edgora.wire.errors import Refused
 from edgora.wire.market.transactions import AnyOffer, Offer
+from edgora.wire.versions import RuleSet
 
 
 class InputRecord(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -93,10 +94,10 @@ def held_log(bare: bytes, result: Envelope) -> Envelope:
     return Envelope(result.aad, *decode(bare, tuple[bytes, bytes, bytes]), (without_key,))
 
 
-def misfit(genesis: Genesis, record: InputRecord) -> str:
+def misfit(genesis: Genesis, rules: RuleSet, record: InputRecord) -> str:
     """Name the part of an input that is not what its offer says, or return "". The content key is not checked here."""
     offer, envelope = record.offer, record.envelope
-    if len(envelope.ciphertext) != offer.input_octets or envelope.cipher_digest != offer.input_digest:
+    if len(envelope.ciphertext) != offer.input_octets or not envelope.is_input(offer.input_digest, rules):
         return "ciphertext"
     if envelope.aad != context_of(genesis, offer).aad():  # no digest covers it, and with another one nothing opens
         return "context"

@@ -15,12 +15,14 @@ stranger's network address (str).
 
 import asyncio
 import errno
-from collections.abc import Callable, Mapping
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
+from typing import NamedTuple
 
-from edgora.foundation.timeouts import shielded
 from edgora.market.model.records import FINISHED, UNFINISHED
 from edgora.node.data.quota import Owner, Quota
-from edgora.node.limits.threads import to_thread_if_large
+from edgora.node.limits.threads import MAX_INLINE_OCTETS, to_thread_if_large
 from edgora.node.view.follower import AppliedBlock
 from edgora.node.view.member import Member
 from edgora.ports.blobs import Blobs, StorageArea
@@ -42,6 +44,7 @@ DISK_RESERVE = 256 * 2**20
 LEDGER_RESERVE = DISK_RESERVE // 2
 """What even duties leave free. A checkpoint needs half of it for a new log."""
 _TEST_KEY, _TEST_BLOB = bytes(32), bytes(4096)
+_MOST_TOGETHER = 64
 _WRITE_MS, _BYTES_PER_MS = 50, 5_000
 """What a modest disk needs for a write."""
 
@@ -57,6 +60,18 @@ def disk_full() -> NoSpace:
 
 def grant_key(module: bytes, account: bytes) -> bytes:
     return module + account
+
+
+class _Write(NamedTuple):
+    area: StorageArea
+    key: bytes
+    data: bytes
+    durable: bool
+    done: asyncio.Future[None]
+
+
+def _is_small(write: _Write) -> bool:
+    return len(write.data) <= MAX_INLINE_OCTETS
 
 
 class Storage:
@@ -78,6 +93,8 @@ class Storage:
         self._evicted: set[tuple[StorageArea, bytes]] = set()
         """Evicted blobs. Their files are deleted before the next write."""
         self._write_lock = asyncio.Lock()
+        self._queue = deque[_Write]()
+        self._writing: asyncio.Task[None] | None = None
         self._worked_ms = 0
         """How long all writes so far would have taken on a modest disk."""
         self._needed_modules = frozenset[bytes]()
@@ -120,19 +137,12 @@ class Storage:
             if not self._fits(len(data), DISK_RESERVE if is_upload else LEDGER_RESERVE):
                 raise disk_full()
         self._charge(area, key, len(data), self._payer(key) if owner is None else owner)
-        self._queued_bytes += len(data)
         try:
-            await shielded(self._write_queued(area, key, data, durable))
+            await self._write_in_turn(area, key, data, durable=durable)
         except OSError as error:  # a duty lets it through, because it makes the server examine its disk
             if is_upload and error.errno in {errno.ENOSPC, errno.EDQUOT}:
                 raise disk_full() from None
             raise
-
-    async def _write_queued(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
-        try:
-            await self._write_serialized(area, key, data, durable)
-        finally:
-            self._queued_bytes -= len(data)
 
     def _fits(self, octets: int, reserve: int) -> bool:
         return self._free_bytes() - self._queued_bytes - octets >= reserve
@@ -203,30 +213,59 @@ class Storage:
         """Return the milliseconds of a small write, less a fair time for those before it in line. Raises OSError."""
         loop = asyncio.get_running_loop()
         began_s, worked_ms = loop.time(), self._worked_ms
-        await self._write_serialized(StorageArea.LOGS, _TEST_KEY, _TEST_BLOB, True)
+        await self._write_in_turn(StorageArea.LOGS, _TEST_KEY, _TEST_BLOB, durable=True)
         self.blobs.delete(StorageArea.LOGS, _TEST_KEY)
         return max(0, round(1000 * (loop.time() - began_s)) - (self._worked_ms - worked_ms))
 
-    async def _write_serialized(self, area: StorageArea, key: bytes, data: bytes, durable: bool) -> None:
-        async with self._write_lock:
-            self._evicted.discard((area, key))
-            evicted = self._evicted.copy()
-            try:
-                await to_thread_if_large(len(data), self._write, evicted, area, key, data, durable)
-            except BaseException:
-                self._drop(area, key)
-                raise
-            self._evicted -= evicted
-            self._worked_ms += _WRITE_MS + len(data) // _BYTES_PER_MS
-            if key not in self._account_quotas[area] and key not in self._stranger_quotas[area]:
-                self._evicted.add((area, key))  # it was evicted during the write
+    def _write_in_turn(self, area: StorageArea, key: bytes, data: bytes, *, durable: bool) -> asyncio.Future[None]:
+        write = _Write(area, key, data, durable, asyncio.get_running_loop().create_future())
+        self._queue.append(write)
+        self._queued_bytes += len(data)
+        if self._writing is None or self._writing.done():
+            self._writing = asyncio.create_task(self._write_queue())
+        return write.done
 
-    def _write(
-        self, evicted: set[tuple[StorageArea, bytes]], area: StorageArea, key: bytes, data: bytes, durable: bool
-    ) -> None:
-        for victim_area, victim in evicted:
-            self.blobs.delete(victim_area, victim)
-        self.blobs.put(area, key, data, durable=durable)
+    async def _write_queue(self) -> None:
+        """Write the blobs in their order. Small ones that wait together share a transaction and a flush."""
+        queue = self._queue
+        while queue:
+            async with self._write_lock:
+                group = [queue.popleft()]
+                while queue and len(group) < _MOST_TOGETHER and _is_small(group[0]) and _is_small(queue[0]):
+                    group.append(queue.popleft())
+                await self._write_group(group)
+
+    async def _write_group(self, group: Sequence[_Write]) -> None:
+        names, octets = {(one.area, one.key) for one in group}, sum(len(one.data) for one in group)
+        self._evicted -= names
+        evicted, failure = self._evicted.copy(), None
+        try:
+            await to_thread_if_large(len(group[0].data), self._write, evicted, group)
+        except Exception as error:
+            failure = error
+            for area, key in names:
+                self._drop(area, key)
+        else:
+            self._evicted -= evicted
+            self._worked_ms += _WRITE_MS + octets // _BYTES_PER_MS
+            self._evicted |= {name for name in names if not self._is_charged(*name)}  # evicted before it was written
+        self._queued_bytes -= octets
+        for done in (one.done for one in group if not one.done.cancelled()):
+            if failure is None:
+                done.set_result(None)
+            else:
+                done.set_exception(failure)
+
+    def _write(self, evicted: set[tuple[StorageArea, bytes]], group: Sequence[_Write]) -> None:
+        for area, victim in evicted:
+            self.blobs.delete(area, victim)
+        durable = any(one.durable for one in group)
+        with self.blobs.together(durable=durable) if len(group) > 1 else nullcontext():
+            for one in group:
+                self.blobs.put(one.area, one.key, one.data, durable=durable)
+
+    def _is_charged(self, area: StorageArea, key: bytes) -> bool:
+        return key in self._account_quotas[area] or key in self._stranger_quotas[area]
 
     def _drop(self, area: StorageArea, key: bytes) -> None:
         self._account_quotas[area].drop(key)
@@ -237,7 +276,12 @@ class Storage:
         await asyncio.to_thread(self.blobs.delete, area, key)
 
     def has(self, area: StorageArea, key: bytes) -> bool:
-        return (area, key) not in self._evicted and self.blobs.has(area, key)
+        return self.size_of(area, key) is not None
+
+    def size_of(self, area: StorageArea, key: bytes) -> int | None:
+        """The quotas know all keys, so the disk is not asked for a blob that is missing."""
+        is_kept = self._is_charged(area, key) and (area, key) not in self._evicted
+        return self.blobs.size_of(area, key) if is_kept else None
 
     def is_taken(self, area: StorageArea, key: bytes) -> bool:
         """Whether an account's blob has this key, even if it still waits to be written."""

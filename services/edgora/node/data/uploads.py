@@ -10,6 +10,8 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from msgspec.structs import replace
+
 from edgora.crypto.keys import SealingPublicKey, parse_public_key
 from edgora.crypto.seal import ContentKey, Envelope, SealError, Tampered, open_with_key
 from edgora.crypto.snippets import open_snippets
@@ -26,9 +28,10 @@ from edgora.node.view.queries import account_of
 from edgora.ports.blobs import StorageArea
 from edgora.ports.tracing import Stage
 from edgora.wire import rest
-from edgora.wire.encoding.codec import encode
+from edgora.wire.encoding.codec import decode, decode_own, encode
 from edgora.wire.errors import EdgoraError, Refused, RuleRefused, TooLarge, Unavailable, WireError
 from edgora.wire.market.transactions import MAX_DEADLINE_MS, MAX_INPUT, Offer, Stored
+from edgora.wire.rest.lean import RawBody
 from edgora.wire.tasks.inputs import TaskInput
 from edgora.wire.tasks.module import module_digest
 from edgora.wire.tasks.runtimes import CLASSIC
@@ -37,10 +40,10 @@ from edgora.wire.versions import check_working
 _REMEMBERED_UPLOADS = 1_024
 
 
-def parse_result_key(spki: str, offer: Offer) -> SealingPublicKey:
+def parse_result_key(spki: bytes, offer: Offer) -> SealingPublicKey:
     """Parse the public key that a task's result is sealed to. Raises Refused unless the offer names this key."""
     try:
-        key = parse_public_key(resources.unhex(spki, "result_key"))
+        key = parse_public_key(spki)
     except EdgoraError as error:
         raise Refused(error.detail, field="result_key", fix="send the SPKI DER of an RSA-3072 key") from None
     if key.digest != offer.result_key:
@@ -52,26 +55,27 @@ def parse_result_key(spki: str, offer: Offer) -> SealingPublicKey:
     return key
 
 
-def validate_input(member: Member, digest: str, upload: rest.InputUpload) -> InputRecord:
-    """Validate an upload to /v1/inputs/{digest} and return the record to store. Raises Refused."""
-    offer, envelope = _parse_upload(member, digest, upload)
-    return _checked_record(member, offer, envelope, upload.result_key)
-
-
-def _parse_upload(member: Member, digest: str, upload: rest.InputUpload) -> tuple[Offer, Envelope]:
+def read_json(upload: rest.InputUpload) -> InputRecord:
+    """Return the parts of an upload, unchecked. Raises Refused."""
     offer = resources.offer_of(upload.offer)
-    _check_offer(member, digest, offer)
     try:
         envelope = Envelope.from_jwe(upload.envelope)
     except EdgoraError as error:
         error.field = f"envelope.{error.field}" if error.field else "envelope"
         raise
-    return offer, envelope
+    return InputRecord(offer, envelope, resources.unhex(upload.result_key, "result_key"))
 
 
-def _checked_record(member: Member, offer: Offer, envelope: Envelope, result_key: str) -> InputRecord:
-    _check_envelope(member, offer, envelope)
-    return InputRecord(offer, envelope, parse_result_key(result_key, offer).spki)
+def read_raw(body: bytes) -> InputRecord:
+    """Like `read_json`, for a raw body."""
+    try:
+        raw = decode_own(body, RawBody)
+        record = decode(raw.head, InputRecord)
+        record.offer.struct_hash()
+    except (WireError, ValueError) as error:
+        fix = "send [[offer, envelope, result key], ciphertext], or JSON as application/json"
+        raise Refused(f"the body is no raw upload: {error}", field="body", fix=fix) from None
+    return replace(record, envelope=replace(record.envelope, ciphertext=raw.ciphertext))
 
 
 def _check_offer(member: Member, digest: str, offer: Offer) -> None:
@@ -113,7 +117,7 @@ def _check_envelope(member: Member, offer: Offer, envelope: Envelope) -> None:
             field="offer.input_octets",
             fix="set input_octets to the ciphertext's length",
         )
-    if envelope.cipher_digest != offer.input_digest:
+    if not envelope.is_input(offer.input_digest, member.market.rules):
         raise Refused(
             f"iv, ciphertext and tag hash to 0x{envelope.cipher_digest.hex()}, not to the offer's input digest",
             field="envelope.ciphertext",
@@ -183,7 +187,7 @@ class Uploads:
     async def put(
         self,
         digest: str,
-        upload: rest.InputUpload,
+        upload: InputRecord,
         owner_of: Callable[[bytes], Owner],
         snippets: str = "",
         stated_id: str = "",
@@ -198,12 +202,16 @@ class Uploads:
             return await self._put(digest, upload, owner_of, snippets, stated_id)
 
     async def _put(
-        self, digest: str, upload: rest.InputUpload, owner_of: Callable[[bytes], Owner], snippets: str, stated_id: str
+        self, digest: str, record: InputRecord, owner_of: Callable[[bytes], Owner], snippets: str, stated_id: str
     ) -> tuple[rest.StoredInput, bool]:
         member, genesis = self._member, self._member.genesis
         start_ms = member.clock.now_ms()
-        record = await self._completed(digest, upload, snippets) if snippets else validate_input(member, digest, upload)
         offer, module = record.offer, record.offer.module_digest
+        _check_offer(member, digest, offer)
+        if snippets:
+            record = replace(record, envelope=await self._completed(record, snippets))
+        await to_thread_if_large(len(record.envelope.ciphertext), _check_envelope, member, offer, record.envelope)
+        parse_result_key(record.result_key, offer)
         offer_id = offer.digest(genesis.market_domain())
         _check_stated_id(stated_id, offer_id)
         if offer.source == member.index:
@@ -249,12 +257,10 @@ class Uploads:
         )
         return stored, is_new
 
-    async def _completed(self, digest: str, upload: rest.InputUpload, snippets: str) -> InputRecord:
-        """Like `validate_input`, for an upload that may have left snippets out."""
-        offer, short = _parse_upload(self._member, digest, upload)
-        key = await self._check_key(InputRecord(offer, short, b""))
-        envelope = self._bulk.snippets.complete(short, key, open_snippets(snippets, key, short.iv))
-        return _checked_record(self._member, offer, envelope, upload.result_key)
+    async def _completed(self, upload: InputRecord, snippets: str) -> Envelope:
+        """Return the whole envelope of an upload that may have left snippets out."""
+        key, short = await self._check_key(upload), upload.envelope
+        return self._bulk.snippets.complete(short, key, open_snippets(snippets, key, short.iv))
 
     async def _check_key(self, record: InputRecord) -> ContentKey:
         """Check that the content key, which encrypts the input, is sealed to this server and matches the offer."""

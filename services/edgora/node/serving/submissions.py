@@ -91,7 +91,7 @@ class Submissions:
     ) -> rest.TaskAccepted:
         member = self._member
         offer = resources.offer_of(body.offer)
-        parse_result_key(body.result_key, offer)  # only to validate it
+        parse_result_key(resources.unhex(body.result_key, "result_key"), offer)  # only to validate it
         stored = resources.unhex(body.stored, "stored")
         voucher = None if body.voucher is None else resources.voucher_of(body.voucher)
         signed = _signed_tx(Kind.TASK, offer.ue, body, encode(TaskPayload(offer, stored, voucher)))

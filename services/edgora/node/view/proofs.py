@@ -131,15 +131,17 @@ class Proofs:
             return []  # not certified yet, or its block is older than this node's store
 
 
-def _proof_body(name: ProofName, kind: str, proof: ReceiptProof | TxProof, receipt: Receipt) -> rest.Proof:
-    return resources.build(
-        rest.Proof,
-        receipt,
+def _proof_body(
+    name: ProofName, kind: Literal["receipt", "tx"], proof: ReceiptProof | TxProof, receipt: Receipt
+) -> rest.Proof:
+    return rest.Proof(
         name=name,
+        tx_hash=resources.hex_of(receipt.tx_hash),
         kind=kind,
+        height=receipt.height,
         certified_height=proof.headers[-1].height,
         epoch=proof.headers[-1].epoch,
-        proof=encode(proof),
+        proof=resources.hex_of(encode(proof)),
         receipt=resources.receipt(receipt),
     )
 

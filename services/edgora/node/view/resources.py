@@ -6,7 +6,7 @@ request body.
 
 from dataclasses import MISSING, fields
 from enum import Enum
-from functools import cache
+from functools import cache, lru_cache
 from typing import Any, cast
 
 import msgspec
@@ -116,14 +116,18 @@ def build[T](resource_type: type[T], source: object = None, /, **overrides: obje
 
     `overrides` replaces fields, or supplies those that `source` lacks. A field that neither has keeps its default.
     """
-    values = {
-        name: overrides[name] if name in overrides else getattr(source, name)
-        for name, required in _fields(cast(Any, resource_type))
-        if required or name in overrides or hasattr(source, name)
-    }
-    return resource_type(
-        **{name: reason(item) if isinstance(item, Reason) else jsonable(item) for name, item in values.items()}
-    )
+    values = {}
+    for name, required in _fields(cast(Any, resource_type)):
+        if name in overrides:
+            item = overrides[name]
+        elif required or hasattr(source, name):
+            item = getattr(source, name)
+        else:
+            continue
+        if type(item) not in _JSON_SCALARS:
+            item = reason(item) if isinstance(item, Reason) else jsonable(item)
+        values[name] = item
+    return resource_type(**values)
 
 
 # ---- offers, vouchers, transactions ----------------------------------------------------------------------------------
@@ -174,11 +178,13 @@ def _subject(accepted: Tx, outcome: Receipt) -> dict[str, object]:
     return {name: msgspec.msgpack.decode(accepted.payload)[0]} if name else {}
 
 
+@lru_cache(64)  # both proofs of a transaction show it
 def receipt(found: Receipt) -> rest.Receipt:
     numbers = refusal_numbers(found.output[2:]) if found.code else ()  # skip the transaction's kind, 2 bytes
-    return build(
-        rest.Receipt,
-        found,
+    return rest.Receipt(
+        tx_hash=hex_of(found.tx_hash),
+        height=found.height,
+        index=found.index,
         code=int(found.code),
         rule=code_name(found.code),
         sentence=refusal_sentence(found.code, numbers),

@@ -145,7 +145,7 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         """Whether anybody with a stake may sell, until a quorum decides otherwise."""
         return not (has_approved_mark(self.consortium_id) and rules_of(self.version).permits)
 
-    @property
+    @cached_property
     def addresses(self) -> tuple[Address, ...]:
         return tuple(Address(v.address) for v in self.validators)
 
@@ -175,11 +175,15 @@ class Genesis(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     def market_address(self) -> Address:
         return market_address(self.deployer)
 
+    @cached_property
+    def _domains(self) -> tuple[Domain, Domain]:
+        return Domain.ledger(self.consortium_id, self.id), Domain.market(self.chain_id, self.market_address, self.id)
+
     def ledger_domain(self) -> Domain:
-        return Domain.ledger(self.consortium_id, self.id)
+        return self._domains[0]
 
     def market_domain(self) -> Domain:
-        return Domain.market(self.chain_id, self.market_address, self.id)
+        return self._domains[1]
 
     def epoch(self) -> Epoch:
         """Return the first epoch: number 0, which begins at height 1."""

@@ -101,13 +101,23 @@ def decode[T](data: bytes, kind: type[T]) -> T:
     return value
 
 
+def decode_own[T](data: bytes, kind: type[T]) -> T:
+    """Like `decode`, for what this node has encoded itself, or has checked against a hash. It takes any form."""
+    value: T = _decoded(decoder(kind), data, getattr(kind, "__name__", str(kind)))
+    return value
+
+
 def decode_with[T](decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
     """Like `decode`, but with a given decoder, e.g. for a union of structures. `what` names the data in errors."""
-    try:
-        value: T = decoder.decode(data)
-    # A field of `either` is first read without a type, where a map as a key or an absurd date raise the last three.
-    except (msgspec.DecodeError, RecursionError, TypeError, ValueError, OverflowError) as error:
-        raise WireError(f"{what}: {error}") from None
+    value = _decoded(decoder, data, what)
     if _encoder.encode(value) != data:
         raise WireError(f"{what}: not in canonical form")
     return value
+
+
+def _decoded[T](decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
+    try:
+        return decoder.decode(data)
+    # A field of `either` is first read without a type, where a map as a key or an absurd date raise the last three.
+    except (msgspec.DecodeError, RecursionError, TypeError, ValueError, OverflowError) as error:
+        raise WireError(f"{what}: {error}") from None

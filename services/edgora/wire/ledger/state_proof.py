@@ -5,6 +5,7 @@ bucket, so it can also prove that a key is absent.
 """
 
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
 import msgspec
 
@@ -17,6 +18,7 @@ DEPTH = 12
 """Levels of the tree above its buckets."""
 
 
+@lru_cache(4_096)  # a task's keys are written in several blocks
 def bucket_of(key: bytes) -> int:
     """Number of the bucket that a key lives in."""
     return int.from_bytes(keccak(key)[:2], "big") >> (16 - DEPTH)  # the first DEPTH bits

@@ -270,6 +270,9 @@ class OfferFlag(IntFlag):
     MEMBERS = 128
     """Only validators and admitted servers may be the task's source or executor (since version 7)."""
 
+    # A test of a flag gives a plain number. `IntFlag` would make a member of it, in seven calls.
+    __and__ = __rand__ = int.__and__  # type: ignore[assignment]
+
 
 _CHANNEL, _SHARED = int(OfferFlag.CHANNEL), int(OfferFlag.SHARED)
 

@@ -46,7 +46,9 @@ def _hex_pattern(octets: int) -> str:
 # Limits are stated twice: `Shape` for the node, which validates with pydantic, and `Meta` for the SDK's msgspec.
 _HEX_PATTERN = "^0x([0-9a-f]{2})*$"
 _WEI_PATTERN = "^(0|[1-9][0-9]{0,38})$"
-Hex = Annotated[str, msgspec.Meta(pattern=_HEX_PATTERN), Shape(pattern=_HEX_PATTERN)]
+_QUICK_HEX_PATTERN = "^0x(?:[0-9a-f]{64})*+(?:[0-9a-f]{2})*+$"
+"""The same for Python's `re`, which takes long for each repetition of a group. A delivery has 10 kB of proofs."""
+Hex = Annotated[str, msgspec.Meta(pattern=_QUICK_HEX_PATTERN), Shape(pattern=_HEX_PATTERN)]
 Hex20 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(20)), _AddressShape(pattern="^0x[0-9a-fA-F]{40}$")]
 Hex32 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(32)), Shape(pattern=_hex_pattern(32))]
 Hex65 = Annotated[str, msgspec.Meta(pattern=_hex_pattern(65)), Shape(pattern=_hex_pattern(65))]

@@ -27,7 +27,7 @@ async def test_a_damaged_input_is_missing(monkeypatch: pytest.MonkeyPatch) -> No
                 market=SimpleNamespace(tasks=lambda *_: ()), follower=SimpleNamespace(listen=lambda _: None)
             ),
         ),
-        cast(Any, SimpleNamespace(blobs=blobs, touch=lambda *_: None)),
+        cast(Any, SimpleNamespace(blobs=blobs, size_of=blobs.size_of, touch=lambda *_: None)),
     )
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
     answer = decode_answer(await answers.answer(3, encode(peer.GetInputShared(bytes(32), 0))))
@@ -43,7 +43,7 @@ async def test_a_large_result_is_read_once_for_all_its_chunks(monkeypatch: pytes
     follower = SimpleNamespace(archive=SimpleNamespace(tasks={}), listen=lambda _: None)
     market = SimpleNamespace(task=lambda _: None, tasks=lambda *_: ())
     member: Any = SimpleNamespace(market=market, follower=follower)
-    storage: Any = SimpleNamespace(blobs=blobs, touch=lambda *_: None)
+    storage: Any = SimpleNamespace(blobs=blobs, size_of=blobs.size_of, touch=lambda *_: None)
     answers = PeerAnswers(member, cast(Any, None), Bulk(member, storage, cast(Any, None)), cast(Any, None))
     peers = Peers(cast(Any, SimpleNamespace(call=lambda _server, request, _ms: answers.answer(3, request))))
 

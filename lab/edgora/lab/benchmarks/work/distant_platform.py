@@ -11,6 +11,7 @@ from typing import Self
 from weakref import WeakSet
 
 from rich.console import Console
+from websockets.utils import apply_mask
 
 from edgora.adapters.links.relay import Direction, LinkRelay
 from edgora.adapters.net.loopback import free_port
@@ -41,9 +42,14 @@ class _Uplink(Direction):
             self._links.connected_s.append(time.perf_counter())
             await asyncio.sleep(2 * self.delay_s)
         data = await super().read(reader)
-        if data.startswith(b"PUT /v1/inputs/"):
+        if data.startswith(b"PUT /v1/inputs/") or _begins_upload(data):
             self._links.source = self._server
         return data
+
+
+def _begins_upload(data: bytes) -> bool:
+    """Whether these bytes begin a masked WebSocket frame of 126 to 65,535 bytes (RFC 6455, 5.2) that holds an upload."""
+    return data.startswith(b"\x82\xfe") and b"PUT /v1/inputs/" in apply_mask(data[8:40], data[4:8])
 
 
 class UserLinks(LinkRelays):

@@ -120,7 +120,7 @@ class MarketLoad:
         now_s = now_ms // 1000
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify and rng.random() < 0.3:  # the batch is already certified
-            record = duty.batch.record
+            record = duty.record
             self.chain.settle(record.id, record.task_root, record.payload, now_s)
         for lock in duties.refundable_locks(market, now_s):
             self.chain.refund(lock.ue, lock.offer, now_s)

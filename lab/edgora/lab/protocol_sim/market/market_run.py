@@ -123,7 +123,7 @@ class MarketRun(ABC):
         market, now = self.market, self._now_ms
         duty = duties.settlement_duty(market)
         if duty is not None and not duty.certify:  # the ledger has certified the batch: send it to the chain
-            record = duty.batch.record
+            record = duty.record
             if self.chain.settle(record.id, record.task_root, record.payload, now // 1000) is not None:
                 self.contract.settle(decode_payload(record.payload, SERVERS))
         for seller in self.consortium.sellers:
@@ -140,7 +140,7 @@ class MarketRun(ABC):
             if duties.draw_due(market, seller.id) and (draw := seller.draw(market, market.height)) is not None:
                 yield self._tx(seller, Kind.DRAW, draw)
             if duty is not None and duty.certify and duty.first == seller.id:
-                record = duty.batch.record
+                record = duty.record
                 yield self._tx(seller, Kind.SETTLEMENT, SettlementPayload(record.id, record.hash))
             yield from (self._tx(seller, Kind.RESULT_HASH, filing) for filing in self._filings(seller))
         if self._tasks_left and market.chain_seen() and len(market.execution.live()) == SERVERS:

@@ -317,7 +317,7 @@ class PerformanceLoad(Load):
         if duty is None or duty.first != seller.id:
             return
         world = self._world
-        record = duty.batch.record
+        record = duty.record
         if duty.certify and self._claim("certify", record.id):
             self._submit(seller.id, seller.key, Kind.SETTLEMENT, encode(duty.payload))
         elif not duty.certify and self._claim("pay", record.id):

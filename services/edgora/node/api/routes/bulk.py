@@ -4,15 +4,18 @@ An upload is charged to its owner: the account that signed its digest, or else t
 """
 
 import re
+from collections.abc import Callable, Coroutine
 from typing import Annotated, Any
 
+import msgspec
 from fastapi import APIRouter, Query, Request, Response
 
 from edgora.node.api.middleware.uploaders import UPLOADER_PARAMETERS, uploader_of
-from edgora.node.api.routes.lazy import lazy_router
+from edgora.node.api.routes.lazy import LazyRoute, lazy_router
 from edgora.node.data.bulk import Bulk, no_module
 from edgora.node.data.deliveries import Deliveries
-from edgora.node.data.uploads import Uploads
+from edgora.node.data.records import InputRecord
+from edgora.node.data.uploads import Uploads, read_json, read_raw
 from edgora.node.limits.threads import to_thread_if_large
 from edgora.node.view import resources
 from edgora.node.view.archive import Archive
@@ -22,8 +25,10 @@ from edgora.web.disconnects import unless_disconnected
 from edgora.web.parameters import DEFAULT_TIMEOUT_MS, Hash, TimeoutMs
 from edgora.web.problems import errors, extra_response
 from edgora.wire import rest
+from edgora.wire.encoding.codec import encode
 from edgora.wire.encoding.hashing import keccak_large
 from edgora.wire.errors import NotFound, Refused, TooLarge
+from edgora.wire.rest.lean import RAW, RawBody
 from edgora.wire.tasks.files import CHUNK_BYTES
 from edgora.wire.tasks.runtimes import CLASSIC, RUNTIMES, WASI
 from edgora.wire.tasks.snippets import HEADER
@@ -54,7 +59,24 @@ _RANGE = re.compile("bytes=([0-9]{1,12})-([0-9]{1,12})")
 
 
 def inputs_router(uploads: Uploads) -> APIRouter:
-    routes = lazy_router(prefix="/v1", tags=["tasks"])
+    async def store(request: Request, upload: InputRecord) -> Response:
+        snippets, stated_id = request.headers.get(HEADER, ""), request.query_params.get("offer", "")
+        digest, owner_of = request.path_params["digest"], uploader_of(request.scope).owner_of
+        stored, is_new = await uploads.put(digest, upload, owner_of, snippets, stated_id)
+        return Response(msgspec.json.encode(stored), 201 if is_new else 200, media_type="application/json")
+
+    class InputRoute(LazyRoute):
+        def handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
+            handle_json = super().handler()
+
+            async def handle(request: Request) -> Response:
+                if request.headers.get("content-type") != RAW:
+                    return await handle_json(request)
+                return await store(request, read_raw(await request.body()))
+
+            return handle
+
+    routes = lazy_router(prefix="/v1", tags=["tasks"], route_class=InputRoute)
 
     @routes.put(
         "/inputs/{digest}",
@@ -63,14 +85,12 @@ def inputs_router(uploads: Uploads) -> APIRouter:
         openapi_extra={"parameters": [UPLOADER_PARAMETERS["offer"], UPLOADER_PARAMETERS["signature"]]},
         responses=extra_response(200, rest.StoredInput, "It was stored already") | errors(413, 422),
     )
-    async def put_input(
-        digest: Hash, upload: rest.InputUpload, request: Request, response: Response
-    ) -> rest.StoredInput:
-        """Upload a sealed input to its source server, which returns a signed `Stored` once the input is on disk."""
-        snippets, stated_id = request.headers.get(HEADER, ""), request.query_params.get("offer", "")
-        stored, is_new = await uploads.put(digest, upload, uploader_of(request.scope).owner_of, snippets, stated_id)
-        response.status_code = 201 if is_new else 200
-        return stored
+    async def put_input(digest: Hash, upload: rest.InputUpload, request: Request) -> Response:  # noqa: ARG001 - it is validated
+        """Upload a sealed input to its source server, which returns a signed `Stored` once the input is on disk.
+
+        A body of the type application/msgpack carries the ciphertext as raw bytes; see the manual's protocol.
+        """
+        return await store(request, read_json(upload))
 
     return routes
 
@@ -83,20 +103,24 @@ def results_router(archive: Archive, deliveries: Deliveries, bulk: Bulk) -> APIR
         """The sealed result, from this node or another holder. Check its digest against the certified receipt."""
         return await deliveries.sealed_result(archive.task(resources.unhex(id, "id")))
 
-    @routes.get("/tasks/{id}/delivery", responses=errors(404))
+    @routes.get("/tasks/{id}/delivery", response_model=rest.TaskDelivery, responses=errors(404))
     async def get_delivery(
         id: Hash, request: Request, timeout_ms: TimeoutMs = DEFAULT_TIMEOUT_MS, *, attested: bool = False
-    ) -> rest.TaskDelivery:
+    ) -> Response:
         """The task, its proofs and its sealed result in one response.
 
         The request waits until the result is certified, the task ends without a result, or the timeout expires.
         With `attested`, a quorum's signatures over the receipt may take the place of a later block, which is quicker.
+        With `Accept: application/msgpack`, a large result comes as raw bytes; see the manual's protocol.
         """
         offer_id = resources.unhex(id, "id")
         # A client may ask several nodes for the same delivery, and leave once one has answered.
-        return await unless_disconnected(
-            deliveries.wait_for_delivery(offer_id, timeout_ms, attested=attested), request.receive
-        )
+        apart = list[bytes]() if RAW in request.headers.get("accept", "") else None
+        waiting = deliveries.wait_for_delivery(offer_id, timeout_ms, attested=attested, apart=apart)
+        delivery = msgspec.json.encode(await unless_disconnected(waiting, request.receive))
+        if apart:
+            return Response(encode(RawBody(delivery, apart[0])), media_type=RAW)
+        return Response(delivery, media_type="application/json")
 
     @routes.get(
         "/tasks/{id}/log",

@@ -24,7 +24,7 @@ class LazyRoute(APIRoute):
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
         """Every route of a node refuses unknown parameters. As a dependency, that check would slow each request."""
-        handle = super().get_route_handler()
+        handle = self.handler()
 
         async def handle_known(request: Request) -> Response:
             await refuse_unknown_query(request)
@@ -32,10 +32,13 @@ class LazyRoute(APIRoute):
 
         return handle_known
 
+    def handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
+        return super().get_route_handler()
+
     def __getattr__(self, name: str) -> Any:
         self.build()
         return object.__getattribute__(self, name)
 
 
 def lazy_router(**options: Any) -> APIRouter:
-    return APIRouter(route_class=LazyRoute, **options)
+    return APIRouter(**{"route_class": LazyRoute, **options})
