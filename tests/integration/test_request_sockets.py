@@ -72,11 +72,31 @@ def test_a_result_that_no_message_holds_still_arrives(platform, rich, served):
     assert Raster.from_file(first).width == 400
 
 
-def test_a_client_behind_a_proxy_without_websockets_stays_on_http(platform, rich, served, monkeypatch):
-    monkeypatch.setattr(request_sockets, "SOCKET_PATH", "/v1/nothing")
+async def stay_silent(socket, *_):
+    while (await socket.receive()).get("bytes"):
+        pass
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        ("edgora.client.network.request_sockets.SOCKET_PATH", "/v1/nothing"),
+        ("edgora.client.network.request_sockets.SOCKET_PATH", "/\0"),
+        ("edgora.node.api.routes.request_sockets._serve", stay_silent),
+    ],
+    ids=["declined", "no URL", "silent"],
+)
+def test_a_client_whose_sockets_do_not_work_stays_on_http(platform, rich, monkeypatch, fault):
+    async def compute():
+        async with platform.async_client(rich) as edge:
+            return {(await edge.compute(product(number))).output for number in range(4)}
+
+    tried = []
+    monkeypatch.setattr(request_sockets, "progress_of", lambda *how: tried.append(how))
+    monkeypatch.setattr(*fault)
     with platform.client(rich) as edge:
-        assert len({edge.compute(product(number)).output for number in range(4)}) == 4
-    assert served == []
+        outputs = {edge.compute(product(number)).output for number in range(4)}
+    assert (len(outputs), asyncio.run(compute()), tried) == (4, outputs, [])
 
 
 def test_a_users_own_http_client_sees_every_request(platform, rich, served):

@@ -376,7 +376,7 @@ class AsyncClient(Shell[httpx2.AsyncClient, asyncio.Lock, Awaitable[None], Async
     async def _send(self, transfer: Transfer) -> Reply | Unreachable:
         step = transfer.request
         try:
-            if self._may_use_sockets and (reply := await self._sockets.ask(transfer)) is not None:
+            if self.session.has_lean_transfers and (reply := await self._sockets.ask(transfer)) is not None:
                 return reply
             async with self._http.stream(**request_arguments(step), **self._logins.arguments(step.url)) as response:
                 body = ReplyBody(response, transfer, loop_ms)

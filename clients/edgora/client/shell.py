@@ -161,7 +161,7 @@ class Shell[
         self._lock_opener = open_lock
         # `ReplyBody` limits each reply, so that the limit holds with a user's own HTTP client too.
         self._http: HttpClient = http or self._new_http(limits=self._pool_limits, max_reply_bytes=None)
-        self._owns_http = http is None
+        self._owns_http = self.session.owns_http = http is None
         self._sockets = self._new_sockets()
         self._signing_mutex: Mutex = self._mutex_class()  # see `steps.AcquireMutex`
 
@@ -214,11 +214,6 @@ class Shell[
 
     def _new_sockets(self) -> Sockets:
         raise NotImplementedError
-
-    @property
-    def _may_use_sockets(self) -> bool:
-        """A user's own HTTP client is to see every request."""
-        return self._owns_http and self.session.has_lean_transfers
 
     @property
     def wallet(self) -> Wallet:

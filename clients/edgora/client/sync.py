@@ -426,7 +426,7 @@ class Client(Shell[httpx2.Client, threading.Lock, None, Maps, BlockingSockets]):
         return schedule.answers()
 
     def _send(self, transfer: Transfer) -> Reply | Unreachable:
-        if self._may_use_sockets and (reply := self._sockets.ask(transfer)) is not None:
+        if self.session.has_lean_transfers and (reply := self._sockets.ask(transfer)) is not None:
             return reply
         if transfer.is_over:
             return Unreachable("the request was abandoned")

@@ -7,7 +7,7 @@ from edgora.client.kernels import order_for_kernel
 from edgora.compute.limits import Limits
 from edgora.compute.runtimes.classic import loaded
 from edgora.wire.market.transactions import ResultCode
-from edgora.wire.tasks.inputs import TaskInput
+from edgora.wire.tasks.module import module_digest
 
 
 def test_a_run_after_an_interrupted_one_equals_the_first(sandbox, monkeypatch):
@@ -15,7 +15,8 @@ def test_a_run_after_an_interrupted_one_equals_the_first(sandbox, monkeypatch):
         matrix = [[1] * rows] * rows
         order = order_for_kernel("matmul", json.dumps({"a": matrix, "b": matrix}).encode(), {})
         usual = Limits(order.fuel_limit, order.memory_pages, order.output_octets, wall_ms=60_000)
-        result = sandbox.run(order.module, TaskInput(order.args, order.data).pack(), replace(usual, **limits))
+        digest = module_digest(order.module)
+        result = sandbox.run(order.module, order.plaintext, replace(usual, **limits), digest=digest)
         return result.code, result.output, result.fuel_used, result.trace
 
     first = run(3)

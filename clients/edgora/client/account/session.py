@@ -166,9 +166,12 @@ class Session(Nodes):
     held_snippets: dict[int, set[bytes]] = field(default_factory=dict)
     """The ids of the snippets that each server has confirmed. A stale entry only costs a second upload."""
 
+    owns_http: bool = True
+    """A user's own HTTP client sees every request, in JSON. A simulated phone's radio is such a client."""
+
     @property
     def has_lean_transfers(self) -> bool:
-        return self.listing is not None and self.listing.rules.lean_transfers
+        return self.owns_http and self.listing is not None and self.listing.rules.lean_transfers
 
     def clear_cache(self) -> None:
         """Clear the cached data that may have gone stale. A failure while offline is no sign of that."""

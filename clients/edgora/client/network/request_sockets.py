@@ -3,17 +3,29 @@
 import asyncio
 import threading
 from collections.abc import Callable
+from contextlib import suppress
 
 import httpx2
 
+from edgora.client.network.exchange import FAILURES
 from edgora.client.network.link import Transfer
-from edgora.client.network.socket_pool import SocketPool, message_of, progress_of, reply_of
+from edgora.client.network.socket_pool import (
+    GREETING,
+    GREETING_S,
+    SocketPool,
+    greeting_progress,
+    message_of,
+    progress_of,
+    reply_of,
+)
 from edgora.client.network.steps import Reply
 from edgora.foundation.stopping import cancel_and_wait
 from edgora.outbound.websocket import BlockingSocket, Login, Socket
 from edgora.wire.errors import Unavailable
 from edgora.wire.rest.lean import MAX_MESSAGE_BYTES, SOCKET_PATH
 
+_FAILURES = (*FAILURES, Unavailable, TimeoutError, RuntimeError)
+"""The last is that of a client that has just been closed."""
 _MARGIN_S = 15
 """The race decides when to give up. This only ends the thread of a request that it has abandoned."""
 
@@ -50,13 +62,19 @@ class AsyncSockets:
         return reply
 
     async def _open(self, server: str) -> None:
+        socket, is_kept = None, False
         try:
-            socket = await Socket.open(self._http, self._login, server + SOCKET_PATH, max_bytes=MAX_MESSAGE_BYTES)
-        except Unavailable:
-            self._pool.lose(server, self._now_ms(), has_failed=True)
-        else:
-            if not self._pool.give_back(server, socket, self._now_ms()):
-                await socket.close()
+            with suppress(*_FAILURES):
+                socket = await Socket.open(self._http, self._login, server + SOCKET_PATH, max_bytes=MAX_MESSAGE_BYTES)
+                async with asyncio.timeout(GREETING_S):
+                    await socket.send([GREETING])
+                    await socket.receive(greeting_progress())
+                is_kept = self._pool.give_back(server, socket, self._now_ms())
+        finally:
+            if not is_kept:
+                self._pool.lose(server, self._now_ms(), has_failed=True)
+                if socket is not None:
+                    await socket.close()
 
     async def close(self) -> None:
         idle = self._pool.close()
@@ -96,12 +114,14 @@ class BlockingSockets:
         return reply
 
     def _open(self, server: str) -> None:
-        try:
+        socket, is_kept = None, False
+        with suppress(*_FAILURES):
             socket = BlockingSocket.open(self._http, self._login, server + SOCKET_PATH, MAX_MESSAGE_BYTES)
-        except Unavailable, RuntimeError:  # the latter if the client has just been closed
+            socket.ask(GREETING, GREETING_S, greeting_progress())
+            is_kept = self._pool.give_back(server, socket, self._now_ms())
+        if not is_kept:
             self._pool.lose(server, self._now_ms(), has_failed=True)
-        else:
-            if not self._pool.give_back(server, socket, self._now_ms()):
+            if socket is not None:
                 socket.close()
 
     def close(self) -> None:

@@ -7,6 +7,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import count
 
 from edgora.client.network.link import Transfer
 from edgora.client.network.steps import Reply
@@ -22,6 +23,9 @@ _MISSES_TO_OPEN = 4
 """So many requests to a node, without a long pause, get a socket. A lone task makes three."""
 _REFUSAL_MS = 60_000
 """How long a node is left alone after a socket has failed. A proxy in front of it may pass none on."""
+GREETING, GREETING_S = encode(lean.SocketRequest("", b"", "")), 5
+"""A new socket must answer this in time, because a proxy may accept a WebSocket and then pass nothing on."""
+_GREETING_READS = 8
 _JSON = {"content-type": "application/json"}
 
 
@@ -41,12 +45,23 @@ def message_of(transfer: Transfer) -> bytes | None:
 def progress_of(transfer: Transfer, now_ms: Callable[[], int]) -> Callable[[int], None]:
     """Return the function that is told of an answer's bytes. Raises Unavailable once nobody waits for them."""
 
-    def on_bytes(count: int) -> None:
+    def on_bytes(size: int) -> None:
         if transfer.is_over or transfer.received > 2 * lean.MAX_MESSAGE_BYTES:
             raise Unavailable("the request was abandoned")
         if transfer.reply_began_ms is None:
-            transfer.begin_reply(now_ms(), count)
-        transfer.receive(now_ms(), count)
+            transfer.begin_reply(now_ms(), size)
+        transfer.receive(now_ms(), size)
+
+    return on_bytes
+
+
+def greeting_progress() -> Callable[[int], None]:
+    """Like `progress_of`, for the few bytes of a greeting's answer."""
+    reads = count()
+
+    def on_bytes(_count: int) -> None:
+        if next(reads) > _GREETING_READS:
+            raise Unavailable("the greeting gets no answer")
 
     return on_bytes
 
@@ -101,7 +116,8 @@ class SocketPool[S]:
         with self._lock:
             node = self._nodes[server]
             node.misses, node.missed_ms = 1 + node.misses * (now_ms - node.missed_ms < _IDLE_MS), now_ms
-            if node.misses < _MISSES_TO_OPEN or now_ms < node.next_opening_ms or self._count >= _MOST_SOCKETS:
+            has_room = self._count < _MOST_SOCKETS and not self._is_closed
+            if node.misses < _MISSES_TO_OPEN or now_ms < node.next_opening_ms or not has_room:
                 return False
             node.misses = 0
             self._count += 1

@@ -418,7 +418,7 @@ def _poll_delivery(
         long_poll_ms = min(first_ms * 2**polls, _HELD_ALONE_MS)
     long_poll_ms = min(long_poll_ms, most_ms)
     path = f"/v1/tasks/{hex0x(ticket.task)}/delivery?attested=true&timeout_ms={long_poll_ms}"
-    request = Http("GET", path, headers=poll_headers(ticket.offer))
+    request = Http("GET", path, headers=poll_headers(ticket.offer) if session.has_lean_transfers else {})
     ((_, delivery),) = yield from ask_several(session, request, read_delivery, long_poll_ms=long_poll_ms)
     return delivery
 

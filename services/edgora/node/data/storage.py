@@ -17,7 +17,7 @@ import asyncio
 import errno
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from typing import NamedTuple
 
 from edgora.market.model.records import FINISHED, UNFINISHED
@@ -244,7 +244,8 @@ class Storage:
         except Exception as error:
             failure = error
             for area, key in names:
-                self._drop(area, key)
+                if not self._is_on_disk(area, key):  # an earlier copy may have been confirmed
+                    self._drop(area, key)
         else:
             self._evicted -= evicted
             self._worked_ms += _WRITE_MS + octets // _BYTES_PER_MS
@@ -263,6 +264,11 @@ class Storage:
         with self.blobs.together(durable=durable) if len(group) > 1 else nullcontext():
             for one in group:
                 self.blobs.put(one.area, one.key, one.data, durable=durable)
+
+    def _is_on_disk(self, area: StorageArea, key: bytes) -> bool:
+        with suppress(Exception):  # the write's own failure is reported
+            return self.blobs.has(area, key)
+        return False
 
     def _is_charged(self, area: StorageArea, key: bytes) -> bool:
         return key in self._account_quotas[area] or key in self._stranger_quotas[area]

@@ -39,7 +39,7 @@ def check(heard: list[Done]) -> None:
 
 def test_a_delivery_that_fails_is_told(wallet: Wallet) -> None:
     heard: list[Done] = []
-    ticket: Any = SimpleNamespace(task=TASK, fields={}, offer=SimpleNamespace(runtime="wasi"))
+    ticket: Any = SimpleNamespace(task=TASK, fields={})
     with httpx2.Client(transport=httpx2.MockTransport(refused)) as http:
         ue = Client("http://nowhere.test", wallet, http=http, on_done=heard.append)
         with pytest.raises(Unavailable):
@@ -49,7 +49,7 @@ def test_a_delivery_that_fails_is_told(wallet: Wallet) -> None:
 
 def test_asynchronously_too(wallet: Wallet) -> None:
     heard: list[Done] = []
-    ticket: Any = SimpleNamespace(task=TASK, fields={}, offer=SimpleNamespace(runtime="wasi"))
+    ticket: Any = SimpleNamespace(task=TASK, fields={})
 
     async def run() -> None:
         async with httpx2.AsyncClient(transport=httpx2.MockTransport(refused)) as http:

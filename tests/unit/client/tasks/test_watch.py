@@ -64,7 +64,7 @@ def finished(*says: Any) -> Played:
 
 
 def delivered(*says: Any) -> Played:
-    ticket: Any = SimpleNamespace(body=b"", task=bytes(32), fields={}, offer=SimpleNamespace(runtime="wasi"))
+    ticket: Any = SimpleNamespace(body=b"", task=bytes(32), fields={})
     return played(lambda session: deliver(session, ticket), says)
 
 
