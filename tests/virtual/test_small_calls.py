@@ -6,6 +6,7 @@ import random
 import httpx2
 import pytest
 
+from edgora.client.network import request_sockets
 from edgora.node.data.snippets import SnippetCache
 from edgora.node.runs.channels.executor import OpenPack
 from support.runtimes.python_runtime import INSTALL_S
@@ -21,13 +22,17 @@ def size(data):
 @pytest.mark.slow
 @on_platform()
 async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(platform, edge, monkeypatch):
-    requests, send = [], httpx2.AsyncClient.send
+    requests, send, read = [], httpx2.AsyncClient.send, request_sockets.reply_of
 
     async def counting(http, request, **options):
         if http is edge._http:
             head = len(request.url.raw_path) + sum(len(name + value) + 4 for name, value in request.headers.raw)
             requests.append((request.method, head + int(request.headers.get("content-length", 0))))
         return await send(http, request, **options)
+
+    def counting_message(answer, sent):
+        requests.append((sent.request.method, len(request_sockets.message_of(sent))))
+        return read(answer, sent)
 
     async def traffic(argument=b""):
         """Return the bytes and the uploads of one call."""
@@ -36,6 +41,7 @@ async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(
         return sum(sent for _, sent in requests), sum(method == "PUT" for method, _ in requests)
 
     monkeypatch.setattr(httpx2.AsyncClient, "send", counting)
+    monkeypatch.setattr(request_sockets, "reply_of", counting_message)
     assert (await traffic())[0] > 20_000
     for _ in range(6):
         assert (await traffic())[0] < 10_000
