@@ -202,13 +202,13 @@ def _storage(platform, node):
 async def slow_disk(platform, node, seconds):
     """Only inputs, modules, logs and results wait."""
     storage = _storage(platform, node)
-    write = storage._write_serialized
+    write = storage._write_in_turn
 
-    async def late(*arguments):
+    async def late(*arguments, **options):
         await asyncio.sleep(seconds)
-        await write(*arguments)
+        await write(*arguments, **options)
 
-    storage._write_serialized = late
+    storage._write_in_turn = late
 
 
 async def full_disk(platform, node, _):

@@ -25,7 +25,7 @@ async def test_a_warm_call_is_small_and_a_server_without_the_code_gets_it_again(
     requests, send, read = [], httpx2.AsyncClient.send, request_sockets.reply_of
 
     async def counting(http, request, **options):
-        if http is edge._http:
+        if http is edge._http and "upgrade" not in request.headers:
             head = len(request.url.raw_path) + sum(len(name + value) + 4 for name, value in request.headers.raw)
             requests.append((request.method, head + int(request.headers.get("content-length", 0))))
         return await send(http, request, **options)
