@@ -102,12 +102,10 @@ def test_p8_whoever_forks_the_chain_is_named_and_nobody_else(paused_ms: int) -> 
     assert not two.status().evidence
     world.parted = False
     assert world.run_until(15_000, lambda: all(len(host.status().evidence) >= 2 for host in (two, three)))
-    heights = [host.status().height for host in (two, three)]
     world.run_until(25_000)
     for host in (two, three):
         assert sorted(item.accused for item in host.status().evidence) == [0, 1]
-    assert world.stopped & {"2", "3"}, "whoever is shown the other history raises the alarm"
-    assert [host.status().height for host in (two, three)] == heights, "nobody goes on with one of them"
+    assert world.stopped >= {"2", "3"}, "nobody correct goes on with one of two histories"
 
 
 @pytest.mark.parametrize("n", [4, 5, 7])

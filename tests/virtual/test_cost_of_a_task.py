@@ -52,8 +52,8 @@ AROUND_THE_LEDGER = {
     },
 }
 IN_THE_LEDGER = {
-    1: {"blocks": 2, "messages": 52, "signatures": 16, "checked signatures": 14, "flushes": 16, "bytes": 11_100},
-    32: {"blocks": 0.07, "messages": 2, "signatures": 0.55, "checked signatures": 2.4, "flushes": 0.55, "bytes": 3_600},
+    1: {"blocks": 2, "messages": 56, "signatures": 16, "checked signatures": 14, "flushes": 16, "bytes": 12_600},
+    32: {"blocks": 0.07, "messages": 2.5, "signatures": 0.55, "checked signatures": 2.4, "flushes": 0.55, "bytes": 5_200},
 }
 
 

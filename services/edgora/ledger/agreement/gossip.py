@@ -1,8 +1,8 @@
-"""Pass new transactions on to the primary, and waiting ones to all replicas (ledger.md 6.1 and 8).
+"""Broadcast new transactions to all replicas (ledger.md 6.1 and 8).
 
-A transaction from our API goes to the primary at once, or after a few milliseconds if another message has just gone
-out. The others get it with its block. One that no block takes is broadcast, so that every replica can suspect the
-primary, and again after each timeout, because a link may have lost it. A new primary gets all that wait.
+Every replica must know a transaction, so that it can suspect a primary that does not order it. A transaction from our
+API is broadcast at once, or after a few milliseconds if another broadcast has just gone out. A transaction that is
+still in the pool after a timeout is broadcast again, because a link may have lost it.
 """
 
 from edgora.ledger.effects import ALL, Answer, ClientTx
@@ -22,7 +22,7 @@ _MAX_RESENT = 256
 
 
 def on_client_tx(replica: ReplicaState, event: ClientTx) -> None:
-    """Add a transaction from our API to the pool, and queue it to be sent. The API has verified its signature."""
+    """Add a transaction from our API to the pool, and queue it for broadcast. The API has verified its signature."""
     admission = replica.pool.add(event.tx, event.hash, replica.now, replica.chain.head.height + 1, own=True)
     if admission is Admission.ADMITTED:
         replica.gossip.append(event.hash)
@@ -34,10 +34,7 @@ def on_client_tx(replica: ReplicaState, event: ClientTx) -> None:
 
 
 def flush(replica: ReplicaState) -> None:
-    """Send the queued transactions, or set the timer if the last message was too recent."""
-    if replica.view.active and replica.gossip_view != (view := (replica.config.epoch, replica.view.view)):
-        replica.gossip_view, queued = view, set(replica.gossip)
-        replica.gossip = [entry.hash for entry in replica.pool.entries() if entry.own or entry.hash in queued]
+    """Broadcast the queued transactions, or set the timer if the last broadcast was too recent."""
     if (
         replica.gossip
         and replica.now < replica.gossiped_ms + _BROADCAST_GAP_MS
@@ -47,10 +44,7 @@ def flush(replica: ReplicaState) -> None:
         return
     replica.set_timer("gossip", None)
     if replica.gossip:
-        if replica.me < 0 or not replica.view.active:
-            _broadcast(replica, replica.gossip)
-        elif not replica.is_primary:
-            _broadcast(replica, replica.gossip, replica.config.primary(replica.view.view))
+        _broadcast(replica, replica.gossip)
         replica.gossip = []
         replica.gossiped_ms = replica.now
 
@@ -77,18 +71,18 @@ def resend_waiting(replica: ReplicaState) -> None:
     _broadcast(replica, hashes)
 
 
-def _broadcast(replica: ReplicaState, hashes: list[bytes], to: int = ALL) -> None:
+def _broadcast(replica: ReplicaState, hashes: list[bytes]) -> None:
     batch: list[SignedTx] = []
     octets = 0
     max_bytes = _MAX_MESSAGE_OCTETS if replica.me >= 0 else pbft.MAX_GUEST_MESSAGE // 2
     for entry in filter(None, map(replica.pool.get, hashes)):
         if batch and (len(batch) == pbft.MAX_BLOCK_TXS or octets + entry.octets > max_bytes):
-            replica.send(to, pbft.TxGossip(replica.config.epoch, tuple(batch)))
+            replica.send(ALL, pbft.TxGossip(replica.config.epoch, tuple(batch)))
             batch, octets = [], 0
         batch.append(entry.signed)
         octets += entry.octets
     if batch:
-        replica.send(to, pbft.TxGossip(replica.config.epoch, tuple(batch)))
+        replica.send(ALL, pbft.TxGossip(replica.config.epoch, tuple(batch)))
 
 
 def on_gossip(replica: ReplicaState, peer: int, message: pbft.TxGossip) -> None:
@@ -112,7 +106,7 @@ def on_gossip_verified(
 ) -> None:
     """Put the transactions with good signatures into the pool.
 
-    A validator passes on those of a node without a vote, as it does a client's. That node could otherwise have the
+    A validator broadcasts those of a node without a vote, as it does a client's. That node could otherwise have the
     primary replaced, by telling only the backups.
     """
     height = replica.chain.head.height + 1

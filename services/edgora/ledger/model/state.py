@@ -252,7 +252,6 @@ class ReplicaState:
         self.booted_ms = 0  # on the wall clock
         self.gossip: list[bytes] = []  # the hashes of the transactions that the next TX_GOSSIP carries
         self.gossiped_ms = 0
-        self.gossip_view = (0, 0)  # the epoch and view whose primary has been sent our waiting transactions
         self.wall = 0  # the driver's wall clock, in ms; block timestamps are compared with it
         self.now = 0  # a monotonic clock, in ms, for timeouts
         self.shift = 0  # `now - wall`: the total time by which the driver's clock has been set back
