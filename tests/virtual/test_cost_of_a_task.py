@@ -53,7 +53,14 @@ AROUND_THE_LEDGER = {
 }
 IN_THE_LEDGER = {
     1: {"blocks": 2, "messages": 56, "signatures": 16, "checked signatures": 14, "flushes": 16, "bytes": 12_600},
-    32: {"blocks": 0.07, "messages": 2.5, "signatures": 0.55, "checked signatures": 2.4, "flushes": 0.55, "bytes": 5_200},
+    32: {
+        "blocks": 0.07,
+        "messages": 2.5,
+        "signatures": 0.55,
+        "checked signatures": 2.4,
+        "flushes": 0.55,
+        "bytes": 5_200,
+    },
 }
 
 
