@@ -58,6 +58,8 @@ def surroundings_of(platform: _Platform) -> Iterator[None]:
     def handle(pool: httpx2.HTTPTransport, request: httpx2.Request) -> httpx2.Response:
         if not request.url.host.endswith(".test"):
             return send(pool, request)
+        if "upgrade" in request.headers:  # a blocking client opens its sockets in a thread, outside virtual time
+            return httpx2.Response(501)
         request.read()
         read = partial(_read, platform, request.extensions.get("timeout", {}).get("read"))
         response = read(network.handle_async_request(request))
